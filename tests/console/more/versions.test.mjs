@@ -78,3 +78,22 @@ test("a gray release is seen from the list of changes, and restored without the 
   assert.deepEqual([content, type, desc], ["second trial", "yaml", "kept"]);
   await close();
 });
+
+test("undoing, and comparing namespaces, tells of more than contents", async () => {
+  const elsewhere = { customNamespaceId: "told", namespaceName: "told" };
+  await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
+  await world.server.publish("told.txt", "same", { type: "text", desc: "one" });
+  await world.server.publish("told.txt", "same", { type: "text", desc: "two" });
+  await world.server.publish("told.txt", "same", { type: "text", desc: "three", namespaceId: "told" });
+  const { page, close } = await world.enter("/console/changes?q=told");
+  await page.getByRole("row").filter({ hasText: "Changed" }).getByRole("button", { name: "Undo" }).click();
+  const question = page.getByRole("dialog");
+  for (const text of ["two", "one"]) await question.getByText(text, { exact: true }).waitFor();
+  await question.getByRole("button", { name: "Cancel" }).click();
+  await close();
+  const compared = await world.enter("/console/compare?ns=told&with=public");
+  await compared.page.getByRole("row", { name: "told.txt" }).getByText("differs").waitFor();
+  await compared.page.getByRole("button", { name: "told.txt" }).click();
+  for (const text of ["two", "three"]) await compared.page.getByRole("dialog").getByText(text, { exact: true }).waitFor();
+  await compared.close();
+});

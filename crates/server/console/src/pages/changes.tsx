@@ -16,12 +16,13 @@ import { hue } from "../parts/switcher.tsx";
 import { author } from "../people.ts";
 import { asked, href, namespace, refine } from "../place.ts";
 import { day, say, time } from "../words.ts";
+import { Differences } from "./about.tsx";
 import { Drafts } from "./together.tsx";
 
 /** What undoing it does to what is live. */
 async function effect(of: Change, signal: AbortSignal) {
   const [live, kept] = await Promise.all([read(of, signal), of.operation === "made" ? undefined : record(of, of.number, signal)]);
-  return { before: live?.content ?? "", after: kept?.content ?? "", type: (live ?? kept)?.type ?? "text" };
+  return { before: live, after: kept };
 }
 
 interface UndoProps {
@@ -45,8 +46,17 @@ function Undo({ of, others, onClose }: UndoProps): JSX.Element {
   return (
     <Asked title={say("undoQuestion", { name: of.id })} isWide action={say("undo")} onDone={act} onClose={onClose}>
       <Shown of={answer}>
-        {({ before, after, type }) => (
-          <Compared names={[say("live"), say("afterUndo")]} before={before} after={after} format={type} label={say("editorLabel", { name: of.id })} />
+        {({ before, after }) => (
+          <>
+            <Differences before={before} after={after} />
+            <Compared
+              names={[say("live"), say("afterUndo")]}
+              before={before?.content ?? ""}
+              after={after?.content ?? ""}
+              format={(before ?? after)?.type ?? "text"}
+              label={say("editorLabel", { name: of.id })}
+            />
+          </>
         )}
       </Shown>
       {others > 0 && (

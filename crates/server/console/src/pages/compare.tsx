@@ -24,6 +24,8 @@ interface Differing extends Planned {
   to: Row | undefined;
 }
 
+const COMPARED = ["md5", "type", "description", "tags", "application"] as const;
+
 /** What is not the same in both, by name. */
 async function differences(from: string, to: string, only: Map<string, Row> | undefined, signal: AbortSignal) {
   const lists = await Promise.all([from, to].map((ns) => findAll({ namespace: ns }, signal)));
@@ -32,10 +34,10 @@ async function differences(from: string, to: string, only: Map<string, Row> | un
   for (const name of new Set([...(here?.keys() ?? []), ...(only === undefined ? (there?.keys() ?? []) : [])])) {
     const [one, other] = [here?.get(name), there?.get(name)];
     const row = one ?? other;
-    if (row === undefined || one?.md5 === other?.md5 || only?.has(name) === false) continue;
+    if (row === undefined || COMPARED.every((part) => one?.[part] === other?.[part]) || only?.has(name) === false) continue;
     const texts: Planned["texts"] = async (stop) => {
       const [after, before] = await Promise.all([one && read(one, stop), other && read(other, stop)]);
-      return { before: before?.content ?? "", after: after?.content ?? "", type: row.type };
+      return { before: before?.content ?? "", after: after?.content ?? "", type: row.type, versions: [before, after] };
     };
     const mark = one === undefined ? "onlyThere" : other === undefined ? "isNew" : "differs";
     found.push({ group: row.group, id: row.id, mark, texts, from: one, to: other });

@@ -3,19 +3,29 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import type { Wanted } from "../api/configs.ts";
 import { useAnswer } from "../parts/answer.ts";
 import { Compared } from "../parts/code.tsx";
 import { Dialog } from "../parts/dialog.tsx";
 import { Pick } from "../parts/rows.tsx";
 import { Shown } from "../parts/state.tsx";
 import { say, type Word } from "../words.ts";
+import { Differences } from "./about.tsx";
+
+interface Texts {
+  before: string;
+  after: string;
+  type: string;
+  /** Both as they are, where more than their contents may differ. */
+  versions?: [before: Wanted | undefined, after: Wanted | undefined];
+}
 
 export interface Planned {
   group: string;
   id: string;
   /** What becomes of it: new, changed, gone. */
   mark: Word;
-  texts: (signal: AbortSignal) => Promise<{ before: string; after: string; type: string }>;
+  texts: (signal: AbortSignal) => Promise<Texts>;
 }
 
 /** What is there, and what comes there. */
@@ -34,8 +44,11 @@ function Difference({ of, names, onClose }: DifferenceProps): JSX.Element {
   return (
     <Dialog title={of.id} isWide onClose={onClose}>
       <Shown of={answer}>
-        {({ before, after, type }) => (
-          <Compared names={names} before={before} after={after} format={type} label={say("editorLabel", { name: of.id })} />
+        {({ before, after, type, versions }) => (
+          <>
+            <Differences before={versions?.[0]} after={versions?.[1]} />
+            <Compared names={names} before={before} after={after} format={type} label={say("editorLabel", { name: of.id })} />
+          </>
         )}
       </Shown>
     </Dialog>

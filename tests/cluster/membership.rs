@@ -108,6 +108,27 @@ async fn an_operator_adds_shows_checks_and_removes() {
 }
 
 #[tokio::test]
+async fn an_operator_replaces_a_voter_unless_it_is_the_only_one() {
+    let options = Options::default().patient();
+    let mut all = Cluster::alone(&options).await;
+    for _ in 0..2 {
+        let at = all.grow(&options);
+        all.node(at).set_flag("--peers", "127.0.0.1:1");
+        all.node(at).start();
+        all.nodes()[at].answering().await;
+    }
+    let [first, learner, second] = [0, 1, 2].map(|at| all.nodes()[at].peer());
+    cluster(all.client(0), &["add", &learner, "--learner"]).await.done();
+    all.nodes()[1].ready().await;
+    let refused = cluster(all.client(0), &["replace", &first, &learner]).await.refused();
+    assert!(refused.contains("is the only voter: add a node"), "{refused}");
+    cluster(all.client(0), &["add", &second]).await.done();
+    let done = cluster(all.client(0), &["replace", &second, &learner]).await.done();
+    assert!(done.contains("replaced"), "{done}");
+    until_voters(&all, 1, 2).await;
+}
+
+#[tokio::test]
 async fn an_operator_hands_leadership_over_and_takes_snapshots() {
     let all = Cluster::start_with(3, &Options::default().steady()).await;
     let leader = all.leader().await;
@@ -297,6 +318,30 @@ async fn a_lost_majority_is_the_last_that_a_follower_says() {
     let all = Cluster::start(3).await;
     let follower = (all.leader().await + 1) % 3;
     loses_the_majority(all, follower).await;
+}
+
+/// No election tells it, for the term is the same.
+#[tokio::test]
+async fn a_follower_knows_a_silent_leader_again_at_its_first_call() {
+    let mut all = Cluster::start(3).await;
+    let leader = all.leader().await;
+    let (follower, key) = ((leader + 1) % 3, Key::new("back"));
+    all.node((leader + 2) % 3).kill();
+    all.nodes()[leader].signal("STOP");
+    let state = async || all.client(follower).state().await.unwrap();
+    let term = wait_until("no leader", READY, async || {
+        let state = state().await;
+        state.leader.is_none().then_some(state.term)
+    })
+    .await;
+    all.nodes()[leader].signal("CONT");
+    wait_until("a write that has reached the follower", READY, async || {
+        drop(all.client(leader).publish(&key, "1").await);
+        all.client(follower).read(&key).await
+    })
+    .await;
+    let state = state().await;
+    assert!(state.leader.is_some() || state.term > term, "{state:?}");
 }
 
 async fn loses_the_majority(mut all: Cluster, survivor: usize) {

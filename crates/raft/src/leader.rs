@@ -9,7 +9,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use openraft::{RaftLogReader, ServerState};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -41,11 +41,17 @@ pub(crate) struct Called {
     term: watch::Sender<u64>,
     /// When one called last, and how far the cluster had agreed then.
     last: Mutex<(Instant, Option<LogIndex>)>,
+    /// Told of each call: after a silence the same leader may call again in the same term.
+    again: Notify,
 }
 
 impl Default for Called {
     fn default() -> Self {
-        Self { term: watch::Sender::new(0), last: Mutex::new((Instant::now(), None)) }
+        Self {
+            term: watch::Sender::new(0),
+            last: Mutex::new((Instant::now(), None)),
+            again: Notify::new(),
+        }
     }
 }
 
@@ -58,6 +64,7 @@ impl Called {
         });
         let mut last = self.last.lock();
         *last = (Instant::now(), last.1.max(committed));
+        self.again.notify_one();
     }
 
     /// The last entry that is known to be committed, whether or not it has come here.
@@ -90,7 +97,7 @@ pub(crate) async fn follow(
         // answered in this process makes it one.
         let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
         let heard_term = *heard.borrow_and_update();
-        let mut looks_again = None;
+        let (mut looks_again, mut is_silent) = (None, false);
         let now = {
             let metrics = metrics.borrow_and_update();
             if metrics.state == ServerState::Leader && !is_acknowledged {
@@ -102,8 +109,8 @@ pub(crate) async fn follow(
                 ServerState::Leader => is_acknowledged,
                 ServerState::Follower | ServerState::Learner => {
                     let left = patience.checked_sub(called.ago()).filter(|left| !left.is_zero());
-                    looks_again = left;
-                    heard_term == term && left.is_some()
+                    (looks_again, is_silent) = (left, left.is_none());
+                    heard_term == term && !is_silent
                 }
                 ServerState::Candidate | ServerState::Shutdown => false,
             };
@@ -129,6 +136,7 @@ pub(crate) async fn follow(
             () = stop.cancelled() => return,
             changed = metrics.changed() => if changed.is_err() { return },
             changed = heard.changed() => if changed.is_err() { return },
+            () = called.again.notified(), if is_silent => {}
             () = tokio::time::sleep(looks_again.unwrap_or(patience)) => {}
         }
     }

@@ -4,6 +4,7 @@
 //! leader made meanwhile is noticed by the log id of the members it was based on.
 
 mod change;
+mod codec;
 mod decide;
 mod decision;
 mod founding;

@@ -144,7 +144,7 @@ impl Inner {
         let Ok(mut client) = self.peers.connect(&address, leader.id) else {
             return ChangeOutcome::Moved;
         };
-        let request = wire::AdministerRequest { change: Some(change_out(change)) };
+        let request = wire::AdministerRequest { change: Some(change.into()) };
         let limit = COMMIT_LIMIT + TURN_LIMIT;
         match tokio::time::timeout(limit, client.administer(request)).await {
             Ok(Ok(reply)) => match reply.into_inner().result {
@@ -273,6 +273,13 @@ impl Inner {
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         if !voters.contains(&old) {
             return ChangeOutcome::Refused(format!("{} is no voter", name(old)));
+        }
+        // A leader is replaced by the next one, and only a voter can be that.
+        if voters.len() == 1 {
+            return ChangeOutcome::Refused(format!(
+                "{} is the only voter: add a node without --learner, then remove this one",
+                name(old)
+            ));
         }
         if voters.contains(&new) || members.membership().get_node(&new).is_none() {
             return ChangeOutcome::Refused(format!("{} is no learner: add it first", name(new)));
@@ -453,44 +460,5 @@ impl Inner {
         let matching = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
         let last = metrics.last_log_index.unwrap_or(0);
         matching.is_some_and(|matching| matching.index + LAG_ENTRIES >= last)
-    }
-}
-
-fn change_out(change: Change) -> wire::administer_request::Change {
-    use wire::administer_request::Change as Out;
-    match change {
-        Change::Add { address, stays_learner } => Out::Add(wire::Add { address, stays_learner }),
-        // A node asks for itself at the leader: this form never travels.
-        Change::Admit { member, .. } => {
-            Out::Add(wire::Add { address: member.peer, stays_learner: false })
-        }
-        Change::Remove { ids } => Out::Remove(wire::Remove { ids: ids.into_iter().collect() }),
-        Change::Replace { old, new } => Out::Replace(wire::Replace { old, new }),
-        Change::Transfer { to } => Out::Transfer(wire::Transfer { to }),
-    }
-}
-
-impl From<wire::administer_request::Change> for Change {
-    fn from(change: wire::administer_request::Change) -> Self {
-        use wire::administer_request::Change as In;
-        match change {
-            In::Add(wire::Add { address, stays_learner }) => Self::Add { address, stays_learner },
-            In::Remove(wire::Remove { ids }) => Self::Remove { ids: ids.into_iter().collect() },
-            In::Replace(wire::Replace { old, new }) => Self::Replace { old, new },
-            In::Transfer(wire::Transfer { to }) => Self::Transfer { to },
-        }
-    }
-}
-
-impl From<ChangeOutcome> for wire::AdministerReply {
-    fn from(done: ChangeOutcome) -> Self {
-        use wire::administer_reply::Result as Out;
-        let result = match done {
-            ChangeOutcome::Made(what) => Out::Done(what),
-            ChangeOutcome::Refused(why) => Out::Refused(why),
-            ChangeOutcome::Moved => Out::Moved(true),
-            ChangeOutcome::Failed(why) => Out::Failed(why),
-        };
-        Self { result: Some(result) }
     }
 }

@@ -87,6 +87,15 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
+/// Between these two lies the true median in about 95 runs of 100: the values √n places from the middle.
+pub(crate) fn median_bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
+    let mut sorted: Vec<f64> = values.collect();
+    sorted.sort_by(f64::total_cmp);
+    let outside = (sorted.len() / 2).saturating_sub(sorted.len().isqrt() + 1);
+    let bound = |value: Option<&f64>| value.copied().unwrap_or(f64::NAN);
+    (bound(sorted.get(outside)), bound(sorted.iter().nth_back(outside)))
+}
+
 /// A histogram of microseconds up to two minutes, exact to three digits.
 pub(crate) fn histogram() -> anyhow::Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, 120_000_000, 3)?)

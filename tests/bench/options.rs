@@ -15,7 +15,7 @@ pub(crate) enum Scenario {
     Publish,
     /// Reads from one node.
     Get,
-    /// Reads where rights count, beside a node where they do not.
+    /// Reads where rights count, beside the same node while they do not.
     Rights,
     /// Held long polls, and one publish that answers many of them.
     Poll,
@@ -55,7 +55,7 @@ pub(crate) struct Options {
     /// Windows for each system and load; the median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Of `grpc` and `naming`, only the loads whose name has this, such as "register, gRPC"; "fan-out",
+    /// Of `grpc`, `naming` and `rights`, only the loads whose name has this, such as "register, gRPC"; "fan-out",
     /// "listeners" and "reach" are the last tables.
     #[arg(long)]
     only: Option<String>,

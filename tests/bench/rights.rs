@@ -1,5 +1,8 @@
-//! What it costs that rights count: reads with a token, beside the same reads at a node where anybody may.
-//! Over HTTP and gRPC, with a handful of users and with many.
+//! What it costs that rights count: reads at one node whose mode changes between `off` and `enforce`. Over HTTP
+//! and gRPC, with a handful of users and with many.
+//!
+//! Two equal nodes differ by more than this cost, and so does one node from second to second. So each turn
+//! compares short windows that follow each other, and the median of many turns is printed.
 
 use std::process::Command;
 use std::time::Duration;
@@ -11,17 +14,21 @@ use crate::cluster::{Cluster, Kind};
 use crate::control::exchange;
 use crate::fleet::{HttpFleet, Work};
 use crate::grpc::Calls;
-use crate::load;
-use crate::measure::Window;
+use crate::load::{self, Plan};
+use crate::measure::{median, median_bounds};
 use crate::options::Options;
-use crate::publish::by_turns;
-use crate::report::{self, LOAD_HEADER, Table, load_row};
+use crate::publish::settle;
+use crate::report::{self, Table};
 use crate::{decision, echo, get, http, nodes};
 
 /// Connections, each with one request at a time.
 const CLIENTS: usize = 64;
 /// The least part of the rate without rights.
 const FLOOR: f64 = 0.97;
+const WINDOW: Duration = Duration::from_millis(150);
+const WARM_UP: Duration = Duration::from_millis(20);
+/// Turns for each round that is asked for.
+const TURNS: usize = 30;
 const PASSWORD: &str = "of the benchmark";
 /// Of the node with many: users, roles, and permissions of each role.
 const USERS: usize = 10_000;
@@ -32,67 +39,101 @@ const AT_ONCE: usize = 500;
 /// Of no password.
 const HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
-/// A node, how it is called in the table, and who reads there.
-struct Reader {
-    name: &'static str,
-    /// Empty: nobody says.
-    token: String,
+/// Reads a second in the three windows of one turn.
+struct Turn {
+    enforced: f64,
+    /// The same requests under `off`.
+    off: f64,
+    /// Under `off` and without a token: less for the load to send, too.
+    bare: f64,
 }
 
-/// Reads by turns from single nodes. Those without rights are the first and the last: how alike they are
-/// shows how much the order and the machine do.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     decision::run();
-    let (mut clusters, mut readers) = (Vec::new(), Vec::new());
-    for name in ["off", "enforce", "enforce, 100 000 permissions", "off again"] {
+    let mut table =
+        Table::new(&["load", "ops/s", "of off, same requests", "95 %", "of off, no token", "95 %"]);
+    for (name, is_crowded) in [("1 permission", false), ("100 000 permissions", true)] {
         let cluster = Cluster::form(Kind::Quorate, 1, options)?;
         get::fill(&cluster, 0..options.keys, echo::BODY_BYTES)?;
-        if name.contains("permissions") {
+        if is_crowded {
             report::progress(&format!("{USERS} users, {ROLES} roles"));
             crowd(&cluster)?;
         }
-        let token = if name.starts_with("enforce") { guard(&cluster)? } else { String::new() };
-        readers.push((cluster.address(0)?, Reader { name, token }));
-        clusters.push(cluster);
-    }
-    for dialect in ["HTTP", "gRPC"] {
-        report::progress(&format!("get over {dialect}"));
-        let medians = by_turns(&mut clusters, options, |cluster| {
-            let address = cluster.address(0)?;
-            let (_, reader) = readers.iter().find(|(at, _)| *at == address).context("a node")?;
-            measure(cluster, dialect, &reader.token, options)
-        });
-        ensure!(medians.len() == readers.len(), "a node failed");
-        let rates = || readers.iter().zip(&medians).map(|((_, it), (_, figures))| (it, figures));
-        let open = rates().filter(|(it, _)| it.token.is_empty()).map(|(_, it)| it.rate);
-        let open = open.sum::<f64>() / 2.0;
-        let mut table = Table::new(&LOAD_HEADER);
-        for (reader, figures) in rates() {
-            let floor = Some(FLOOR).filter(|_| !reader.token.is_empty());
-            let standing = report::ratio(figures.rate / open, floor);
-            table.row(load_row(reader.name, Kind::Quorate, figures, standing));
+        let token = guard(&cluster)?;
+        settle(std::slice::from_ref(&cluster));
+        for dialect in ["HTTP", "gRPC"] {
+            let load = format!("{dialect}, {name}");
+            if options.wants_load(&load) {
+                report::progress(&load);
+                table.row(row(load, &turns(&cluster, dialect, &token, options)?));
+            }
         }
-        table.print(&format!(
-            "get over {dialect} where rights count: 128 B from a single node, {CLIENTS} clients, beside the mean of both without"
-        ));
     }
+    table.print(&format!(
+        "get under enforce: 128 B from a single node, {CLIENTS} clients, medians of {} turns with windows of {WINDOW:?}",
+        options.rounds * TURNS
+    ));
     Ok(())
 }
 
-fn measure(
+fn row(load: String, turns: &[Turn]) -> Vec<String> {
+    let beside = |baseline: fn(&Turn) -> f64, floor| {
+        let ratios = || turns.iter().map(|turn| turn.enforced / baseline(turn));
+        let (low, high) = median_bounds(ratios());
+        [report::ratio(median(ratios()), floor), format!("{low:.3} to {high:.3}")]
+    };
+    let rate = format!("{:.0}", median(turns.iter().map(|turn| turn.enforced)));
+    [[load, rate], beside(|turn| turn.off, Some(FLOOR)), beside(|turn| turn.bare, Some(FLOOR))]
+        .concat()
+}
+
+fn turns(
     cluster: &Cluster,
     dialect: &str,
     token: &str,
     options: &Options,
-) -> anyhow::Result<Window> {
-    let plan = options.plan(CLIENTS, None);
+) -> anyhow::Result<Vec<Turn>> {
+    let turn = |number: usize| {
+        let mut turn = Turn { enforced: 0.0, off: 0.0, bare: 0.0 };
+        let mut windows = [
+            (&mut turn.off, &["off"][..], token),
+            (&mut turn.enforced, &["enforce", "--anyway"], token),
+            (&mut turn.bare, &["off"], ""),
+        ];
+        // Each has each place equally often.
+        windows.rotate_left(number % 3);
+        for (found, mode, token) in windows {
+            administer(cluster, "auth", mode)?;
+            *found = rate(cluster, dialect, token, options)?;
+        }
+        Ok(turn)
+    };
+    (0..options.rounds * TURNS).map(turn).collect()
+}
+
+/// Reads a second in one window.
+fn rate(cluster: &Cluster, dialect: &str, token: &str, options: &Options) -> anyhow::Result<f64> {
+    let plan = Plan { warm_up: WARM_UP, window: WINDOW, ..options.plan(CLIENTS, None) };
     let (keys, work, token) = (options.keys, Work::Get(echo::BODY_BYTES), token.to_owned());
-    if dialect == "gRPC" {
+    let window = if dialect == "gRPC" {
         let calls = Calls { nodes: vec![cluster.grpc_address(0)?], keys, work, token };
-        return load::run(&plan, &calls, || cluster.spent());
-    }
-    let fleet = HttpFleet { nodes: vec![cluster.address(0)?], keys, work, token };
-    load::run(&plan, &fleet, || cluster.spent())
+        load::run(&plan, &calls, || cluster.spent())?
+    } else {
+        let fleet = HttpFleet { nodes: vec![cluster.address(0)?], keys, work, token };
+        load::run(&plan, &fleet, || cluster.spent())?
+    };
+    ensure!(window.errors == 0, "{} reads over {dialect} failed", window.errors);
+    Ok(window.figures().rate)
+}
+
+/// Runs a command of the command line as the node's operator.
+fn administer(cluster: &Cluster, group: &str, words: &[&str]) -> anyhow::Result<()> {
+    let mut command = Command::new(nodes::program());
+    command.args([group, "--server", &format!("http://{}", cluster.address(0)?), "--data-dir"]);
+    let output = command.arg(cluster.data_dir(0)).args(words).output()?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "quorate {group} {words:?}: {said}");
+    Ok(())
 }
 
 /// Gives a node many users, roles and permissions, none of which is of who reads.
@@ -128,14 +169,7 @@ fn guard(cluster: &Cluster) -> anyhow::Result<String> {
     let address = cluster.address(0)?;
     let file = cluster.data_dir(0).join("password-of-the-benchmark");
     std::fs::write(&file, PASSWORD)?;
-    let run = |group: &str, words: &[&str]| -> anyhow::Result<()> {
-        let mut command = Command::new(nodes::program());
-        command.args([group, "--server", &format!("http://{address}"), "--data-dir"]);
-        let output = command.arg(cluster.data_dir(0)).args(words).output()?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success(), "quorate {group} {words:?}: {said}");
-        Ok(())
-    };
+    let run = |group, words: &[&str]| administer(cluster, group, words);
     let path = file.to_str().context("a path that is text")?;
     run("user", &["add", "keeper", "--admin", "--generate"])?;
     run("user", &["add", "bench", "--password-file", path])?;

@@ -249,3 +249,25 @@ async fn the_command_line_speaks_tls() {
     let refused = refused.refused();
     assert!(refused.contains("--ca-file"), "{refused}");
 }
+
+#[tokio::test]
+async fn the_command_line_shows_a_certificate() {
+    let [ca, certificate, key] =
+        ["ca.pem", "client.pem", "client.key"].map(|it| text(&fixture(it)));
+    let options = with_certificate().with("--tls", "required").with("--tls-client-ca-file", &ca);
+    let all = Cluster::alone(&options).await;
+    let mut tasks = JoinSet::new();
+    let server = format!("https://{}", as_localhost(all.client(0).address(), &mut tasks).await);
+    let status = async |more: &[&str]| {
+        quorate(&[&["cluster", "status", "--server", &server, "--ca-file", &ca], more].concat())
+            .await
+    };
+    let shown = status(&["--certificate-file", &certificate, "--key-file", &key]).await.done();
+    assert!(shown.contains("leader"), "{shown}");
+    for (given, missing) in
+        [(&[][..], "--certificate-file"), (&["--certificate-file", &certificate], "--key-file")]
+    {
+        let refused = status(given).await.refused();
+        assert!(refused.contains(missing), "{refused}");
+    }
+}

@@ -29,7 +29,7 @@ use crate::config::ClusterSecret;
 use crate::data_dir::OPERATOR_KEY;
 use crate::health::addresses;
 use crate::text::pairs::encoded;
-use crate::tls::files::{authorities, trust};
+use crate::tls::files::{authorities, showing, trust};
 
 /// Past the node's own deadline for a change, so that its answer arrives.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -59,6 +59,10 @@ pub(crate) struct Reach {
     pub(crate) server: String,
     /// PEM file with who vouches for the server's certificate, beside those whom browsers trust.
     pub(crate) ca_file: Option<PathBuf>,
+    /// PEM file with the certificate that is shown to a node that asks for one.
+    pub(crate) certificate_file: Option<PathBuf>,
+    /// PEM file with its key; `None`: that is in the same file.
+    pub(crate) key_file: Option<PathBuf>,
     /// File with the cluster's secret, for a node of another machine.
     pub(crate) secret_file: Option<String>,
     /// File with a token of a user.
@@ -105,8 +109,15 @@ pub(super) struct Server {
 impl Server {
     /// A node, and the first proof that there is: a token, the operator's key, the cluster's secret.
     pub(super) fn open(reach: &Reach) -> Result<Self, String> {
-        let Reach { server, ca_file, secret_file, token_file, token, username, data_dir } = reach;
+        let Reach { server, ca_file, secret_file, token_file, token, username, data_dir, .. } =
+            reach;
         let mut server = Self::new(server, ca_file.as_deref())?;
+        if let Some((trust, certificate)) =
+            server.trust.as_mut().zip(reach.certificate_file.clone())
+        {
+            let key = reach.key_file.clone();
+            *trust = Arc::new(showing(trust.config(), certificate, key)?).into();
+        }
         if let Some(name) = username {
             let password = ask(&format!("Password of {name}: "))?;
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
@@ -331,7 +342,11 @@ impl Server {
                 Err(error) if is_kept && (error.is_canceled() || message.method == Method::GET) => {
                 }
                 Err(error) => {
-                    return Err(format!("{address}: {error}: is this Quorate's HTTP port?"));
+                    // Over TLS 1.3 a node refuses a certificate only after the client's handshake has ended.
+                    let or = self.trust.as_ref().map_or("", |_| {
+                        " If it wants a certificate of its clients, show one that it trusts with --certificate-file"
+                    });
+                    return Err(format!("{address}: {error}: is this Quorate's HTTP port?{or}"));
                 }
             }
         }

@@ -44,9 +44,12 @@ pub(super) fn reach(flags: &ArgMatches, environment: impl Fn(&str) -> Option<Str
     let token = variable("QUORATE_TOKEN");
     // One that only a profile names must not hide a token that was set for this call.
     let token_file = variable("QUORATE_TOKEN_FILE").filter(|_| token.is_none());
+    let path = |key, name| given(key).or_else(|| variable(name)).map(Into::into);
     Reach {
         server: server.unwrap_or_else(|| SERVER.to_owned()),
-        ca_file: given("ca_file").or_else(|| variable("QUORATE_CA_FILE")).map(Into::into),
+        ca_file: path("ca_file", "QUORATE_CA_FILE"),
+        certificate_file: path("certificate_file", "QUORATE_CERTIFICATE_FILE"),
+        key_file: path("key_file", "QUORATE_KEY_FILE"),
         secret_file,
         token_file: given("token_file").or(token_file),
         token,
@@ -106,7 +109,7 @@ fn member(key: &'static str, help: &'static str) -> Arg {
     Arg::new(key).value_name("ID|HOST:PORT").required(true).help(help)
 }
 
-pub(super) fn server_flags() -> [Arg; 7] {
+pub(super) fn server_flags() -> [Arg; 9] {
     let server =
         Arg::new("server").long("server").value_name("URL").global(true).help(
             "HTTP address of any node, or https:// [env: QUORATE_SERVER] [default: that of the node of --data-dir, else \
@@ -115,6 +118,14 @@ pub(super) fn server_flags() -> [Arg; 7] {
     let ca = Arg::new("ca_file").long("ca-file").value_name("FILE").global(true).help(
         "PEM file with who vouches for the server's certificate, beside those whom browsers trust \
          [env: QUORATE_CA_FILE]",
+    );
+    let certificate =
+        Arg::new("certificate_file").long("certificate-file").value_name("FILE").global(true).help(
+            "PEM file with your certificate, for a node that asks clients for one \
+         [env: QUORATE_CERTIFICATE_FILE]",
+        );
+    let key = Arg::new("key_file").long("key-file").value_name("FILE").global(true).help(
+        "PEM file with the key of that certificate [env: QUORATE_KEY_FILE] [default: the same file]",
     );
     let secret = Arg::new("cluster_secret_file")
         .long("cluster-secret-file")
@@ -141,7 +152,7 @@ pub(super) fn server_flags() -> [Arg; 7] {
         "Table of ~/.config/quorate/profiles.toml that says what no flag and no variable does \
          [env: QUORATE_PROFILE] [default: default]",
     );
-    [server, ca, secret, token, username, data_dir, profile]
+    [server, ca, certificate, key, secret, token, username, data_dir, profile]
 }
 
 fn file(key: &'static str, flag: &'static str, name: &'static str, help: &'static str) -> Arg {

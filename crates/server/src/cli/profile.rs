@@ -11,8 +11,17 @@ use clap::ArgMatches;
 /// Profile that counts when none is chosen.
 const DEFAULT: &str = "default";
 /// What a profile may say.
-const KEYS: [&str; 7] =
-    ["server", "ca_file", "cluster_secret_file", "token_file", "token", "data_dir", "namespace"];
+const KEYS: [&str; 9] = [
+    "server",
+    "ca_file",
+    "certificate_file",
+    "key_file",
+    "cluster_secret_file",
+    "token_file",
+    "token",
+    "data_dir",
+    "namespace",
+];
 
 type Profile = BTreeMap<String, String>;
 

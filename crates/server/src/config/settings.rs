@@ -243,7 +243,7 @@ fn variable_of(key: &str) -> String {
 }
 
 /// Variables that the command line reads, or tests of this program.
-const OF_OTHERS: [&str; 9] = [
+const OF_OTHERS: [&str; 11] = [
     "QUORATE_CONFIG",
     "QUORATE_SERVER",
     "QUORATE_PROFILE",
@@ -252,6 +252,8 @@ const OF_OTHERS: [&str; 9] = [
     "QUORATE_TOKEN",
     "QUORATE_TOKEN_FILE",
     "QUORATE_CA_FILE",
+    "QUORATE_CERTIFICATE_FILE",
+    "QUORATE_KEY_FILE",
     "QUORATE_CRASH_AT",
 ];
 

@@ -134,6 +134,25 @@ pub(crate) fn trust(authorities: &[CertificateDer<'static>]) -> Result<ClientCon
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
+/// The same client, which shows a certificate when it is asked for one. Blocking.
+///
+/// # Errors
+/// What is wrong with the files.
+pub(crate) fn showing(
+    client: &ClientConfig,
+    certificate: PathBuf,
+    key: Option<PathBuf>,
+) -> Result<ClientConfig, String> {
+    const FLAGS: &Names =
+        &Names { certificate: "--certificate-file", key: "--key-file", authorities: "--ca-file" };
+    let content = Files { names: FLAGS, certificate, key, authorities: None }.read();
+    let pair = content.and_then(|content| content.pair());
+    let pair = pair.map_err(|Fault { setting, reason }| format!("{setting}: {reason}"))?;
+    let mut client = client.clone();
+    client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
+    Ok(client)
+}
+
 impl Content {
     /// The certificate with its issuers, and its key.
     ///

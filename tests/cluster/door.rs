@@ -315,3 +315,13 @@ async fn many_read_a_large_content_at_once() {
     });
     join_all(readers).await;
 }
+
+/// The reference wants an empty id then; scripts that were written for this server send none.
+#[tokio::test]
+async fn v1_chooses_the_id_of_a_namespace_that_has_only_a_name() {
+    let cluster = Cluster::start(1).await;
+    let (client, path) = (cluster.client(0), "/nacos/v1/console/namespaces");
+    let made = client.call("POST", &format!("{path}?namespaceName=shop")).await.unwrap();
+    assert_eq!((made.status, made.text()), (200, "true"));
+    assert!(client.get_path(path).await.unwrap().text().contains(r#""shop""#));
+}

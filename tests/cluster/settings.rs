@@ -161,6 +161,13 @@ fn port(value: &serde_json::Value) -> u16 {
 }
 
 #[tokio::test]
+async fn a_mistyped_log_level_is_told_by_a_node_that_serves() {
+    let cluster = Cluster::alone(&Options::default().with("--log", "warning")).await;
+    let log = cluster.nodes()[0].log();
+    assert!(log.contains(r#"log = "warning" names no level"#) && log.contains(" INFO "), "{log}");
+}
+
+#[tokio::test]
 async fn a_log_is_switched_on_and_off_while_a_node_runs() {
     // A level for everything is not meant for the lines of each request.
     let cluster = Cluster::alone(&Options::default().with("--log", "info")).await;

@@ -24,7 +24,7 @@ use quorate_raft::trim::HistoryBounds;
 use rustls::pki_types::CertificateDer;
 
 use self::endpoint::Endpoint;
-pub(crate) use self::log::LogFormat;
+pub(crate) use self::log::{LogFormat, is_mistyped_level};
 pub(crate) use self::names::Names;
 use self::reader::Reader;
 pub(crate) use self::secret::ClusterSecret;

@@ -9,7 +9,8 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::client_log;
-use crate::config::{Config, LogFormat};
+use crate::config::settings::default_of;
+use crate::config::{Config, LogFormat, is_mistyped_level};
 
 /// The client log and the persistence trace have lines for each request: a level that is meant for
 /// everything is not meant for them.
@@ -41,7 +42,9 @@ struct Levels {
 /// # Errors
 /// When there is one already or the filter does not parse.
 pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(filter(&config.log, &BTreeMap::new()))?;
+    let (log, is_mistyped) = (&config.log, is_mistyped_level(&config.log));
+    let settings = if is_mistyped { format!("{},{log}", default_of("log")) } else { log.clone() };
+    let filter = EnvFilter::try_new(filter(&settings, &BTreeMap::new()))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
     let (installed, reload): (_, Reload) = match config.log_format {
         LogFormat::Text => {
@@ -56,7 +59,12 @@ pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
         }
     };
     installed.map_err(|error| anyhow::anyhow!("install the log: {error}"))?;
-    let levels = Levels { settings: config.log.clone(), said: Mutex::default(), reload };
+    if is_mistyped {
+        tracing::warn!(
+            "log = {log:?} names no level, so it is info: write error, warn, info, debug, trace or off"
+        );
+    }
+    let levels = Levels { settings, said: Mutex::default(), reload };
     // The subscriber above is the first and only one.
     drop(LEVELS.set(levels));
     Ok(())

@@ -11,18 +11,20 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Whether a part of a filter has something logged: any word would be taken for a target of which all is, and nothing
-/// else.
-fn is_meant(part: &str) -> bool {
-    let part = part.trim();
-    let is_level = part.parse::<LevelFilter>().is_ok();
-    let is_target = ["quorate", "openraft"].iter().any(|name| part.starts_with(name));
-    is_level || is_target || part.contains(['=', '[', ':'])
+/// Whether a filter has neither a level nor a target of this program. A mistyped level such as `warning` is read as
+/// a target, and nothing would be logged.
+pub(crate) fn is_mistyped_level(filter: &str) -> bool {
+    !filter.split(',').map(str::trim).any(|part| {
+        let is_level = part.parse::<LevelFilter>().is_ok();
+        let is_target =
+            ["quorate", "openraft", "config-"].iter().any(|name| part.starts_with(name));
+        is_level || is_target || part.contains(['=', '[', ':'])
+    })
 }
 
 pub(super) fn filter(text: &str) -> Result<String, String> {
     match tracing_subscriber::EnvFilter::try_new(text) {
-        Ok(_) if !text.trim().is_empty() && text.split(',').any(is_meant) => Ok(text.to_owned()),
+        Ok(_) if !text.trim().is_empty() => Ok(text.to_owned()),
         Ok(_) | Err(_) => Err(format!(
             "{text:?}: allowed is error, warn, info, debug, trace or off, or target=level pairs \
              separated by commas"
@@ -43,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_level_is_refused() {
+    fn a_mistyped_level_is_noticed_and_not_refused() {
         for good in [
             "info",
             "WARN",
@@ -52,11 +54,12 @@ mod tests {
             "quorate_raft",
             "hyper=info",
             "info,hyper",
+            "config-trace",
         ] {
-            assert!(filter(good).is_ok(), "{good}");
+            assert!(filter(good).is_ok() && !is_mistyped_level(good), "{good}");
         }
-        for wrong in ["warning", "debg", "err", "verbose", "info;debug", "", "hyper"] {
-            assert!(filter(wrong).unwrap_err().contains("allowed is error, warn"), "{wrong}");
+        for wrong in ["warning", "debg", "err", "verbose", "hyper"] {
+            assert!(filter(wrong).is_ok() && is_mistyped_level(wrong), "{wrong}");
         }
     }
 }

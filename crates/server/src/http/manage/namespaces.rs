@@ -174,8 +174,10 @@ fn read_new(request: &Request) -> Result<NamespaceForm, Trouble> {
         Dialect::V2 | Dialect::Admin => "namespaceId",
     };
     if request.dialect == Dialect::V1 {
-        // Who means it by another name would get one with an id that nobody has chosen.
-        request.sent(&pairs, name)?;
+        // An id under the name that v2 has for it would be ignored, and a random one made.
+        if request.filled(&pairs, "namespaceId")?.is_some() {
+            request.sent(&pairs, name)?;
+        }
         request.sent(&pairs, "namespaceName")?;
     }
     let id = request.filled(&pairs, name)?;

@@ -1,5 +1,5 @@
-//! `crates/core` and `crates/raft` can be read from any file on: no file needs one that needs it, and a type
-//! has its name for itself.
+//! The crates can be read from any file on: a type has its name for itself, and in `crates/core` and `crates/raft`
+//! no file needs one that needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ const KNOWN: &[&str] =
     &["core::store::disk::rebuild", "core::store::disk::tree", "core::store::disk::writer"];
 
 /// A file as a module, `raft::peer::codec`, and its code without comments and unit tests.
-fn module(file: &File) -> Option<(String, String)> {
-    let is_ours = file.is_source() && CRATES.iter().any(|sources| file.path.starts_with(sources));
+fn module(file: &File, crates: &[&str]) -> Option<(String, String)> {
+    let is_ours = file.is_source() && crates.iter().any(|sources| file.path.starts_with(sources));
     if !is_ours || file.path.contains("/tests") {
         return None;
     }
@@ -23,8 +23,8 @@ fn module(file: &File) -> Option<(String, String)> {
     Some((name.replace("/src/", "/").replace('/', "::"), code.join("\n")))
 }
 
-fn modules() -> BTreeMap<String, String> {
-    let modules: BTreeMap<_, _> = files().iter().filter_map(module).collect();
+fn modules(crates: &[&str]) -> BTreeMap<String, String> {
+    let modules: BTreeMap<_, _> = files().iter().filter_map(|file| module(file, crates)).collect();
     assert!(modules.len() > 100, "only {} modules: are they found?", modules.len());
     modules
 }
@@ -92,7 +92,7 @@ fn home<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a 
 
 #[test]
 fn no_file_needs_one_that_needs_it() {
-    let modules = modules();
+    let modules = modules(CRATES);
     let named: BTreeMap<_, _> =
         modules.iter().map(|(name, code)| (name.clone(), named(name, code))).collect();
     let needs = |module: &str| -> BTreeSet<&str> {
@@ -119,8 +119,13 @@ fn no_file_needs_one_that_needs_it() {
 
 #[test]
 fn a_type_has_its_name_for_itself() {
+    assert_names_differ(CRATES);
+    assert_names_differ(&["crates/server/src/"]);
+}
+
+fn assert_names_differ(crates: &[&str]) {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (module, code) in modules() {
+    for (module, code) in modules(crates) {
         for line in code.lines() {
             // `pub(in a::b) struct` has a space more.
             let part = || Some(line.strip_prefix("pub(")?.split_once(") ")?.1);

@@ -37,18 +37,18 @@ use subtle::ConstantTimeEq;
 
 pub(crate) use self::caller::{Caller, Denied, LONGEST_WRITER, Need, Origin, Session};
 pub(crate) use self::directory::DirectorySettings;
-pub(crate) use self::issuers::browser::{Arrived, ClientSecrets, NoLogin, Returned};
+pub(crate) use self::issuers::browser::{ClientSecrets, IssuerLogin, NoLogin, Returned};
 pub(crate) use self::issuers::refresh::{Later, Silences};
 pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::passwords::{Busy, LONGEST_BYTES, is_hash};
 pub(crate) use self::proof::{Allowed, Doing, Read, Resource, Write};
-pub(crate) use self::refusals::{LATELY_MS, Refusal, Refusals};
+pub(crate) use self::refusals::{LATELY_MS, RefusalSummary, Refusals};
 pub(crate) use self::rules::{Action, Area, Kind, Place};
 pub(crate) use self::token_key::TokenKey;
 
 use self::directory::Directory;
 use self::issuers::{Issuers, NO_KEY};
-use self::known::Known;
+use self::known::SessionCache;
 use self::passwords::Passwords;
 use self::records::{Chosen, Mode, Role, User};
 use self::rules::Rights;
@@ -69,7 +69,7 @@ pub(crate) const DNS: &str = "dns";
 const LONGEST_TOKEN: usize = 16 * 1024;
 
 /// How a node knows what nobody agrees upon.
-pub(crate) struct Settings {
+pub(crate) struct AccessSettings {
     /// Whether clients beyond this machine reach it.
     pub(crate) is_reachable: bool,
     /// Whether a new cluster serves nobody before it is chosen how callers are judged.
@@ -110,7 +110,7 @@ pub(crate) enum Stance {
     Enforcing,
 }
 
-/// The state, and what [`Known::at`] is of all that is made of it. The number is read first: what was made of
+/// The state, and what [`SessionCache::at`] is of all that is made of it. The number is read first: what was made of
 /// a newer state is made again.
 struct View {
     at: u64,
@@ -120,10 +120,10 @@ struct View {
 /// See the module.
 pub(crate) struct Access {
     node: Node,
-    settings: Settings,
+    settings: AccessSettings,
     /// The stance, and of which number of changes.
     held: AtomicU64,
-    known: RwLock<Known>,
+    known: RwLock<SessionCache>,
     passwords: Passwords,
     signed: Signed,
     issuers: Issuers,
@@ -139,7 +139,7 @@ pub(crate) struct Gone;
 type Judgement = Result<Arc<Session>, &'static str>;
 
 impl Access {
-    pub(crate) fn new(node: Node, mut settings: Settings, audit: Arc<Audit>) -> Self {
+    pub(crate) fn new(node: Node, mut settings: AccessSettings, audit: Arc<Audit>) -> Self {
         let authorities = std::mem::take(&mut settings.issuer_authorities);
         let directory = settings.directory.take().map(Directory::new);
         let secrets = std::mem::take(&mut settings.issuer_secrets);
@@ -185,7 +185,7 @@ impl Access {
             .node
             .store()
             .look(|state| (state.cell(&mode).is_some(), records::read(state, &mode)));
-        let Settings { waits, is_made_lately, .. } = self.settings;
+        let AccessSettings { waits, is_made_lately, .. } = self.settings;
         let is_new = is_made_lately && self.node.store().has_just_begun();
         match chosen {
             Some(Chosen { mode: Some(Mode::Off) }) => Stance::Open,
@@ -249,7 +249,7 @@ impl Access {
     }
 
     /// Whether a request was signed with the cluster's secret and comes for the first time.
-    pub(crate) fn is_signed(&self, request: &signature::Request<'_>, given: &str) -> bool {
+    pub(crate) fn is_signed(&self, request: &signature::SignedRequest<'_>, given: &str) -> bool {
         let mut secrets = self.settings.secrets.iter();
         secrets.any(|secret| self.signed.is_right(secret.as_bytes(), request, given))
     }
@@ -257,7 +257,7 @@ impl Access {
     /// Who has signed a request with the cluster's secret, if that is right.
     pub(crate) fn caller_of_nodes(
         &self,
-        request: &signature::Request<'_>,
+        request: &signature::SignedRequest<'_>,
         given: &str,
         origin: Origin<'_>,
     ) -> Caller {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use self::client::{Answer, Reach, Server};
+use self::client::{Answer, Reach, Remote};
 use crate::parameters::explained;
 
 /// Pause between two looks at a node that is catching up.
@@ -73,8 +73,8 @@ impl Administration {
         finish(self.perform())
     }
 
-    async fn perform(&self) -> Result<Shown, String> {
-        let server = Server::open(&self.reach)?;
+    async fn perform(&self) -> Result<Printout, String> {
+        let server = Remote::open(&self.reach)?;
         match &self.task {
             Task::Status => {
                 let status = self.best_status(&server).await?;
@@ -138,14 +138,14 @@ impl Administration {
             Task::Check => {
                 let checked = post(&server, "/quorate/v1/cluster/check", &Value::Null).await?;
                 let healthy = checked["healthy"] == true;
-                Ok(Shown { healthy, ..self.shown(&checked, show::check) })
+                Ok(Printout { healthy, ..self.shown(&checked, show::check) })
             }
         }
     }
 
     /// The leader's view says how far each member is; that of the node asked will do. What concerns
     /// that one alone stands beside it.
-    async fn best_status(&self, server: &Server) -> Result<Value, String> {
+    async fn best_status(&self, server: &Remote) -> Result<Value, String> {
         let asked = status(server).await?;
         let mut best = self.view_of_leader(server, asked.clone()).await?;
         let keys = ["nodeId", "peer", "release", "isReady", "waitsFor", "problems"];
@@ -153,7 +153,7 @@ impl Administration {
         Ok(best)
     }
 
-    async fn view_of_leader(&self, server: &Server, mine: Value) -> Result<Value, String> {
+    async fn view_of_leader(&self, server: &Remote, mine: Value) -> Result<Value, String> {
         if mine["leader"] != mine["nodeId"]
             && let Some(address) = mine["leaderHttp"].as_str()
             && let Ok(leader) = server.at(address)
@@ -165,7 +165,7 @@ impl Administration {
         Ok(mine)
     }
 
-    fn shown(&self, answer: &Value, table: impl FnOnce(&Value) -> String) -> Shown {
+    fn shown(&self, answer: &Value, table: impl FnOnce(&Value) -> String) -> Printout {
         if self.json { format!("{answer:#}\n") } else { table(answer) }.into()
     }
 }
@@ -176,13 +176,13 @@ const UNKNOWN: u8 = 2;
 const FAILED: u8 = 1;
 
 /// Does something, prints what came of it, and gives the exit code: 0 done, 1 not.
-fn finish(work: impl Future<Output = Result<impl Into<Shown>, String>>) -> ExitCode {
+fn finish(work: impl Future<Output = Result<impl Into<Printout>, String>>) -> ExitCode {
     finish_with(work, FAILED)
 }
 
 /// The same with another code for what could not be done.
 fn finish_with(
-    work: impl Future<Output = Result<impl Into<Shown>, String>>,
+    work: impl Future<Output = Result<impl Into<Printout>, String>>,
     failed: u8,
 ) -> ExitCode {
     let done = tokio::runtime::Builder::new_current_thread()
@@ -191,7 +191,7 @@ fn finish_with(
         .map_err(|error| error.to_string())
         .and_then(|runtime| runtime.block_on(work));
     match done.map(Into::into) {
-        Ok(Shown { text, healthy }) => {
+        Ok(Printout { text, healthy }) => {
             show::print(&text);
             if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
@@ -203,27 +203,27 @@ fn finish_with(
 }
 
 /// What is printed of work that was done.
-struct Shown {
+struct Printout {
     text: String,
     /// What was looked at is as it should be.
     healthy: bool,
 }
 
-impl From<String> for Shown {
+impl From<String> for Printout {
     fn from(text: String) -> Self {
         Self { text, healthy: true }
     }
 }
 
-async fn status(server: &Server) -> Result<Value, String> {
+async fn status(server: &Remote) -> Result<Value, String> {
     good(&server.get("/quorate/v1/cluster").await?)
 }
 
-async fn post(server: &Server, path: &str, body: &Value) -> Result<Value, String> {
+async fn post(server: &Remote, path: &str, body: &Value) -> Result<Value, String> {
     good(&server.post(path, body).await?)
 }
 
-async fn change(server: &Server, wanted: &Value) -> Result<Value, String> {
+async fn change(server: &Remote, wanted: &Value) -> Result<Value, String> {
     post(server, "/quorate/v1/cluster/change", wanted).await
 }
 
@@ -277,7 +277,7 @@ fn find(status: &Value, name: &str) -> Result<String, String> {
 }
 
 /// Waits until the node at an address is a voter.
-async fn wait_until_votes(server: &Server, address: &str, timeout: Duration) -> Result<(), String> {
+async fn wait_until_votes(server: &Remote, address: &str, timeout: Duration) -> Result<(), String> {
     let waited = tokio::time::timeout(timeout, async {
         loop {
             // While it is in doubt, so is the status: the next look tells.
@@ -299,7 +299,7 @@ async fn wait_until_votes(server: &Server, address: &str, timeout: Duration) -> 
 
 /// Waits until the node asked, which may start anew meanwhile, votes in a cluster.
 async fn wait_until_joined(
-    server: &Server,
+    server: &Remote,
     cluster: &Value,
     timeout: Duration,
 ) -> Result<(), String> {

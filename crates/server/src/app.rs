@@ -16,12 +16,12 @@ use crate::access::{self, Access, Stance};
 use crate::audit::{Actor, Audit};
 use crate::budget::Budget;
 use crate::metrics::Metrics;
-use crate::naming::{Naming, Settings};
+use crate::naming::{Naming, NamingSettings};
 use crate::operations::access::Edit;
 use crate::operations::fetched::Fetched;
 use crate::operations::waited::{IsWaited, Waited};
 use crate::rate::Rates;
-use crate::switches::Switches;
+use crate::switches::SwitchCache;
 use crate::tls::Tls;
 
 /// Searches at one time, as the reference has (`nacos.config.search.max_capacity`).
@@ -85,11 +85,11 @@ pub(crate) struct Limits {
 /// What all requests share.
 #[derive(Clone)]
 pub(crate) struct App {
-    shared: Arc<Shared>,
+    shared: Arc<AppState>,
 }
 
 /// See [`App`].
-pub(crate) struct Shared {
+pub(crate) struct AppState {
     pub(crate) node: Node,
     pub(crate) limits: Limits,
     pub(crate) edge: Edge,
@@ -104,7 +104,7 @@ pub(crate) struct Shared {
     pub(crate) answers: Budget,
     /// Requests of each caller.
     pub(crate) rates: Rates,
-    pub(crate) switches: Switches,
+    pub(crate) switches: SwitchCache,
     /// Who may do what.
     pub(crate) access: Access,
     /// Who did what.
@@ -124,9 +124,9 @@ pub(crate) struct Shared {
 }
 
 impl Deref for App {
-    type Target = Shared;
+    type Target = AppState;
 
-    fn deref(&self) -> &Shared {
+    fn deref(&self) -> &AppState {
         &self.shared
     }
 }
@@ -144,8 +144,8 @@ impl App {
         (limits, edge): (Limits, Edge),
         metrics: Arc<Metrics>,
         registry: Arc<Registry>,
-        (access, audit, cluster_secrets): (access::Settings, Arc<Audit>, Vec<String>),
-        (self_ip, naming): (&str, Settings),
+        (access, audit, cluster_secrets): (access::AccessSettings, Arc<Audit>, Vec<String>),
+        (self_ip, naming): (&str, NamingSettings),
     ) -> Self {
         let access = Access::new(node.clone(), access, Arc::clone(&audit));
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming));
@@ -157,10 +157,10 @@ impl App {
         let strangers =
             Budget::new((limits.bodies_in_flight_bytes / 16).max(2 * limits.body_bytes));
         let rates = Rates::new(limits.requests_per_user, limits.requests_per_address);
-        let switches = Switches::new(limits.poll_hold_min);
+        let switches = SwitchCache::new(limits.poll_hold_min);
         let self_ip = self_ip.into();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(AppState {
                 node,
                 limits,
                 edge,

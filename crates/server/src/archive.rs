@@ -127,13 +127,13 @@ pub(crate) fn read(
 }
 
 /// Name and text; `None` when it is none.
-type Entry = (String, Option<String>);
+type ArchiveEntry = (String, Option<String>);
 
 fn entry(
     zip: &mut ZipArchive<Cursor<&[u8]>>,
     index: usize,
     admit: &mut dyn FnMut(usize) -> bool,
-) -> Result<Option<Entry>, ArchiveError> {
+) -> Result<Option<ArchiveEntry>, ArchiveError> {
     let unreadable = |error: String| ArchiveError::Unreadable(error);
     let mut file = zip.by_index(index).map_err(|error| unreadable(error.to_string()))?;
     if file.is_dir() {
@@ -171,7 +171,7 @@ fn text_of(name: &str, content: Option<String>) -> Result<String, ArchiveError> 
 }
 
 /// The form of 1.x, or none at all.
-fn old(entries: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
+fn old(entries: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let mut apps = BTreeMap::new();
     for line in metadata.split(['\r', '\n', '|']).filter(|line| !line.is_empty()) {
         match line.split('=').collect::<Vec<_>>().as_slice() {
@@ -230,7 +230,7 @@ fn kind_of(data_id: &str) -> &'static str {
 /// One configuration in the newer metadata.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Row {
+struct MetadataRow {
     data_id: Option<String>,
     group: Option<String>,
     r#type: Option<String>,
@@ -241,13 +241,13 @@ struct Row {
 }
 
 /// What the newer metadata names.
-fn described(entries: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
+fn described(entries: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let malformed = |text: &str| ArchiveError::Metadata(text.to_owned());
     // Whatever the one property is called, as in the reference.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! { max_nodes: NODES, max_events: 2 * NODES },
     };
-    let read: BTreeMap<String, Vec<Row>> =
+    let read: BTreeMap<String, Vec<MetadataRow>> =
         serde_saphyr::from_str_with_options(metadata, options)
             .map_err(|error| ArchiveError::Metadata(error.without_snippet().to_string()))?;
     let rows = read.into_values().next().filter(|rows| !rows.is_empty());

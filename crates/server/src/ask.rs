@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use crate::audit::Wanted;
+use crate::audit::AuditFilter;
 use crate::machine;
 
 /// A question. Keys are those of records.
@@ -59,7 +59,7 @@ pub(crate) enum Question {
     /// When credentials were used last there: a map of their ids, in seconds since 1970.
     Uses,
     /// What its audit files have.
-    Audit(Wanted),
+    Audit(AuditFilter),
     /// Whether they are whole.
     CheckAudit,
     /// The connections of gRPC clients by their ids.

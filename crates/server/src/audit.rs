@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use self::chain::Link;
-use self::writer::{Message, Writer};
+use self::writer::{Writer, WriterTask};
 use crate::clock;
 
 /// Events that may wait to be written; more are lost, and counted.
@@ -54,7 +54,7 @@ pub(crate) enum Outcome {
 /// Something that was done, or was to be. Never a content, password, token or query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Event {
+pub(crate) struct AuditEvent {
     #[serde(flatten)]
     pub(crate) actor: Actor,
     pub(crate) action: String,
@@ -62,7 +62,7 @@ pub(crate) struct Event {
     pub(crate) outcome: Outcome,
 }
 
-impl Event {
+impl AuditEvent {
     /// Cuts what clients choose.
     pub(crate) fn short(mut self) -> Self {
         let Self {
@@ -86,21 +86,21 @@ pub(crate) struct Record {
     /// Id of the node that was asked.
     pub(crate) node: String,
     #[serde(flatten)]
-    pub(crate) event: Event,
+    pub(crate) event: AuditEvent,
     /// How many equal ones within a minute it stands for.
     pub(crate) count: u64,
 }
 
 /// What is looked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct AuditFilter {
     pub(crate) since_ms: u64,
     pub(crate) user: Option<String>,
     /// What was refused, or will be.
     pub(crate) is_refused: bool,
 }
 
-impl Wanted {
+impl AuditFilter {
     pub(crate) fn covers(&self, record: &Record) -> bool {
         let is_refused = matches!(record.event.outcome, Outcome::Refused | Outcome::Observed);
         record.time_ms >= self.since_ms
@@ -122,7 +122,7 @@ pub(crate) struct Bounds {
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     /// `None`: there are none.
-    writer: Option<mpsc::Sender<Message>>,
+    writer: Option<mpsc::Sender<WriterTask>>,
     lost: Counter,
     pub(crate) directory: PathBuf,
     /// Of this node.
@@ -148,9 +148,9 @@ impl Audit {
     }
 
     /// Notes an event. Waits for nothing.
-    pub(crate) fn note(&self, event: Event) {
+    pub(crate) fn note(&self, event: AuditEvent) {
         let Some(writer) = &self.writer else { return };
-        if writer.try_send(Message::Event(clock::unix_ms(), event.short())).is_err() {
+        if writer.try_send(WriterTask::Event(clock::unix_ms(), event.short())).is_err() {
             self.lost.inc();
         }
     }
@@ -159,14 +159,14 @@ impl Audit {
     /// cannot be written.
     pub(crate) async fn written(&self) -> Option<Link> {
         let (answer, written) = oneshot::channel();
-        self.writer.as_ref()?.send(Message::Sync(answer)).await.ok()?;
+        self.writer.as_ref()?.send(WriterTask::Sync(answer)).await.ok()?;
         written.await.ok().flatten()
     }
 
     /// A minute is over: equal events are records of their own again.
     pub(crate) async fn minute(&self) {
         if let Some(writer) = &self.writer {
-            drop(writer.send(Message::Minute).await);
+            drop(writer.send(WriterTask::Minute).await);
         }
     }
 }

@@ -25,7 +25,7 @@ use rustls::pki_types::CertificateDer;
 
 use self::endpoint::Endpoint;
 pub(crate) use self::log::{LogFormat, is_mistyped_level};
-pub(crate) use self::names::Names;
+pub(crate) use self::names::SettingNames;
 use self::reader::Reader;
 pub(crate) use self::secret::ClusterSecret;
 use self::settings::Settings;
@@ -106,16 +106,16 @@ pub(crate) struct Config {
     /// Form of the log.
     pub(crate) log_format: LogFormat,
     /// Bounds on what clients may ask for.
-    pub(crate) limits: Limits,
+    pub(crate) limits: LimitSettings,
     /// Times and sizes of the agreement.
     pub(crate) raft: RaftSettings,
     /// What the settings are called by whoever wrote them, for messages about them.
-    pub(crate) names: Names,
+    pub(crate) names: SettingNames,
 }
 
 /// Bounds on what clients may ask for.
 #[derive(Debug, Clone)]
-pub(crate) struct Limits {
+pub(crate) struct LimitSettings {
     /// Long polls held at once; `None`: as many as the limit of open files leaves.
     pub(crate) max_held_polls: Option<usize>,
     /// gRPC connections at one time; `None`: as many as there may be sockets.
@@ -245,7 +245,7 @@ impl Config {
             .value("log", log::filter)
             .unwrap_or_else(|| settings::default_of("log").to_owned());
         let log_format = reader.value("log_format", log::form).unwrap_or(LogFormat::Text);
-        let limits = Limits::read(reader);
+        let limits = LimitSettings::read(reader);
         let raft = RaftSettings::read(reader);
         Self {
             data_dir,
@@ -302,7 +302,7 @@ fn audit_bounds(reader: &mut Reader) -> Bounds {
     Bounds { files: files.unwrap_or(8), bytes }
 }
 
-impl Limits {
+impl LimitSettings {
     fn read(reader: &mut Reader) -> Self {
         let limits = Self {
             max_held_polls: reader.bound("max_held_polls"),

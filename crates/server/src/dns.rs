@@ -33,13 +33,18 @@ const TRIES: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What all questions share.
-struct Server {
+struct DnsServer {
     app: App,
     names: Names,
 }
 
-impl Server {
-    async fn answer(&self, question: &[u8], over: answer::Over, from: IpAddr) -> Option<Vec<u8>> {
+impl DnsServer {
+    async fn answer(
+        &self,
+        question: &[u8],
+        over: answer::Transport,
+        from: IpAddr,
+    ) -> Option<Vec<u8>> {
         let caller = self.app.access.caller_of_dns(from);
         let answer = || answer::answer((&self.app, &caller), &self.names, question, over);
         let mut answered = answer()?;
@@ -62,7 +67,7 @@ pub(crate) async fn serve(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let server = Arc::new(Server { app, names: Names::new() });
+    let server = Arc::new(DnsServer { app, names: Names::new() });
     let DnsSockets { udp, tcp } = sockets;
     let datagrams = datagrams(&udp, &server);
     let connections = connections(&tcp, &server, &tasks, &stop);
@@ -73,13 +78,13 @@ pub(crate) async fn serve(
     }
 }
 
-async fn datagrams(socket: &UdpSocket, server: &Server) {
+async fn datagrams(socket: &UdpSocket, server: &DnsServer) {
     let mut question = [0; QUESTION_BYTES];
     loop {
         // What a client's closed port reports is no reason to end.
         let Ok((length, from)) = socket.recv_from(&mut question).await else { continue };
         let question = question.get(..length).unwrap_or_default();
-        if let Some(answer) = server.answer(question, answer::Over::Udp, from.ip()).await
+        if let Some(answer) = server.answer(question, answer::Transport::Udp, from.ip()).await
             && let Err(error) = socket.send_to(&answer, from).await
         {
             tracing::debug!(%error, "an answer was not sent");
@@ -89,7 +94,7 @@ async fn datagrams(socket: &UdpSocket, server: &Server) {
 
 async fn connections(
     listener: &TcpListener,
-    server: &Arc<Server>,
+    server: &Arc<DnsServer>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) {
@@ -111,14 +116,14 @@ async fn connections(
 }
 
 /// Questions and answers one after the other, each behind its length.
-async fn converse(mut stream: TcpStream, server: &Server) -> io::Result<()> {
+async fn converse(mut stream: TcpStream, server: &DnsServer) -> io::Result<()> {
     let from = stream.peer_addr()?.ip();
     let mut question = [0; QUESTION_BYTES];
     loop {
         let length = usize::from(timeout(PATIENCE, stream.read_u16()).await??);
         let question = question.get_mut(..length).ok_or(io::ErrorKind::InvalidData)?;
         timeout(PATIENCE, stream.read_exact(question)).await??;
-        let answer = server.answer(question, answer::Over::Tcp, from).await;
+        let answer = server.answer(question, answer::Transport::Tcp, from).await;
         let Some(answer) = answer else { return Ok(()) };
         let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
         let framed = [&length.to_be_bytes()[..], &answer].concat();

@@ -47,7 +47,7 @@ impl fmt::Display for Subject {
 
 /// Which capacity is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Over {
+pub(crate) enum ExceededCapacity {
     /// Configurations of a group.
     GroupQuota,
     /// Configurations of a namespace.
@@ -56,7 +56,7 @@ pub(crate) enum Over {
     Size,
 }
 
-impl Over {
+impl ExceededCapacity {
     /// Code and text.
     pub(crate) const fn row(self) -> (u32, &'static str) {
         match self {
@@ -110,13 +110,13 @@ pub(crate) enum Failure {
     /// There is no room for it, or it is larger than it may be.
     #[error(
         "Configuration {} exceeded [group={}, namespaceId={}].",
-        if *.what == Over::Size { "content size limit" } else { "limit" },
+        if *.what == ExceededCapacity::Size { "content size limit" } else { "limit" },
         .key.group(),
         .key.namespace()
     )]
     OverCapacity {
         /// What is used up.
-        what: Over,
+        what: ExceededCapacity,
         /// Of an atomic change: which part, from 1.
         part: u64,
         /// Of which configuration.

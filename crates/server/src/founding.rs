@@ -10,7 +10,7 @@ use crate::access::Stance;
 use crate::access::records::Mode;
 use crate::app::App;
 use crate::audit::Actor;
-use crate::operations::access::{self, Edit, Unfit};
+use crate::operations::access::{self, Edit, EditError};
 use crate::operations::judging;
 
 /// How long one try may take.
@@ -22,15 +22,15 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// What was set for a new cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct First {
+pub(crate) struct FoundingSettings {
     pub(crate) mode: Option<Mode>,
     pub(crate) password_file: Option<PathBuf>,
 }
 
 /// Chooses for a new cluster what nobody has chosen, and makes its first administrator. Ends when there is
 /// nothing left to do.
-pub(crate) async fn run(app: App, first: First) {
-    let First { mode, password_file } = first;
+pub(crate) async fn run(app: App, first: FoundingSettings) {
+    let FoundingSettings { mode, password_file } = first;
     let wanted = mode.or_else(|| app.access.is_reachable().then_some(Mode::Enforce));
     if let Some(mode) = wanted {
         choose(&app, mode, password_file.as_deref()).await;
@@ -53,8 +53,8 @@ pub(crate) async fn run(app: App, first: First) {
             Ok(_) => {}
             Err(why) => {
                 let why = match why {
-                    Unfit::Refused(text) => text,
-                    Unfit::Busy | Unfit::Failed(_) => format!("{why:?}"),
+                    EditError::Refused(text) => text,
+                    EditError::Busy | EditError::Failed(_) => format!("{why:?}"),
                 };
                 if told.as_ref() != Some(&why) {
                     tracing::warn!("there is no administrator yet ({why}): {ADVICE}");
@@ -82,9 +82,9 @@ async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
             && !is_made
         {
             match make_first(app, path).await {
-                Err(Unfit::Busy | Unfit::Failed(_)) => {}
+                Err(EditError::Busy | EditError::Failed(_)) => {}
                 // What is wrong is told later.
-                Ok(_) | Err(Unfit::Refused(_)) => is_made = true,
+                Ok(_) | Err(EditError::Refused(_)) => is_made = true,
             }
         }
         if is_new && (is_made || password_file.is_none()) {
@@ -109,8 +109,8 @@ fn actor() -> Actor {
 }
 
 /// Whether this node has made it, and not another one.
-async fn make_first(app: &App, path: &Path) -> Result<bool, Unfit> {
-    let refused = |why: String| Unfit::Refused(format!("{}: {why}", path.display()));
+async fn make_first(app: &App, path: &Path) -> Result<bool, EditError> {
+    let refused = |why: String| EditError::Refused(format!("{}: {why}", path.display()));
     let text = std::fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
     // An editor has ended the line.
     let password = text.trim_end_matches(['\r', '\n']).trim_start_matches('\u{feff}');
@@ -118,8 +118,8 @@ async fn make_first(app: &App, path: &Path) -> Result<bool, Unfit> {
     let edit = Edit { deadline: Instant::now() + LIMIT, ..app.edit(&actor) };
     let done = access::create_first(edit, password);
     let is_first = done.await.map_err(|error| match error {
-        Unfit::Refused(text) => refused(text),
-        Unfit::Busy | Unfit::Failed(_) => error,
+        EditError::Refused(text) => refused(text),
+        EditError::Busy | EditError::Failed(_) => error,
     })?;
     if is_first {
         tracing::info!("log in as nacos, with the password in {}", path.display());

@@ -57,11 +57,11 @@ const MESSAGE_LIMIT: Duration = Duration::from_secs(60);
 
 /// What all connections share.
 #[derive(Clone)]
-pub(crate) struct Server(Arc<Shared>);
+pub(crate) struct Server(Arc<GrpcState>);
 
 /// How many connections there may be.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
+pub(crate) struct ConnectionLimits {
     /// In all.
     pub(crate) connections: usize,
     /// Of clients that name the same address in their setup.
@@ -69,7 +69,7 @@ pub(crate) struct Limits {
 }
 
 /// See [`Server`].
-pub(crate) struct Shared {
+pub(crate) struct GrpcState {
     app: App,
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     /// Written under the lock of the connections: all end, and those that are still to enter.
@@ -80,20 +80,20 @@ pub(crate) struct Shared {
     /// Who waits for locks.
     waiting: Waiting,
     absent: Mutex<Absent>,
-    limits: Limits,
+    limits: ConnectionLimits,
     entered: AtomicU64,
     push_ids: AtomicU64,
 }
 
 impl Deref for Server {
-    type Target = Shared;
+    type Target = GrpcState;
 
-    fn deref(&self) -> &Shared {
+    fn deref(&self) -> &GrpcState {
         &self.0
     }
 }
 
-impl Shared {
+impl GrpcState {
     fn ip(&self) -> &str {
         &self.app.self_ip
     }
@@ -163,8 +163,8 @@ impl Server {
         &self.app
     }
 
-    pub(crate) fn new(app: App, limits: Limits) -> Self {
-        Self(Arc::new(Shared {
+    pub(crate) fn new(app: App, limits: ConnectionLimits) -> Self {
+        Self(Arc::new(GrpcState {
             app,
             connections: Mutex::default(),
             is_stopping: AtomicBool::new(false),
@@ -204,7 +204,7 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let connection = Connection::new(server.app.node.clone(), (peer, local_port));
         // Before the next is counted.
-        let entered = Entered::new(server.clone(), Arc::new(connection), place);
+        let entered = ConnectionGuard::new(server.clone(), Arc::new(connection), place);
         tasks.spawn(connected(entered, stream, stop.clone()));
     }
     server.close_all();
@@ -213,7 +213,7 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
 }
 
 /// One connection from beginning to end.
-async fn connected(entered: Entered, stream: TcpStream, stop: CancellationToken) {
+async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
     // Without it pushes wait for acknowledgements of packets.
     drop(stream.set_nodelay(true));
     let Some(tls) = &entered.server.app.edge.tls else { return converse(entered, stream).await };
@@ -228,7 +228,7 @@ async fn connected(entered: Entered, stream: TcpStream, stop: CancellationToken)
     }
 }
 
-async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: Entered, stream: S) {
+async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: ConnectionGuard, stream: S) {
     let mut serving = Serving::new(stream, entered.server.clone(), Arc::clone(&entered.connection));
     if let Err(error) = serving.serve().await {
         tracing::debug!(%error, id = entered.connection.id, "grpc connection ended");
@@ -236,7 +236,7 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: Entered, stream: S
 }
 
 /// A connection among the others; it leaves however it ends.
-struct Entered {
+struct ConnectionGuard {
     server: Server,
     connection: Arc<Connection>,
     number: u64,
@@ -244,7 +244,7 @@ struct Entered {
     _place: Seat,
 }
 
-impl Entered {
+impl ConnectionGuard {
     fn new(server: Server, connection: Arc<Connection>, place: Seat) -> Self {
         let number = server.entered.fetch_add(1, Ordering::Relaxed);
         let mut connections = server.connections.lock();
@@ -257,7 +257,7 @@ impl Entered {
     }
 }
 
-impl Drop for Entered {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Self { server, connection, number, _place } = self;
         server.connections.lock().remove(number);

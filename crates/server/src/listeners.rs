@@ -9,7 +9,7 @@ use quorate_raft::types::{Member, NodeId};
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use crate::config::endpoint::Endpoint;
-use crate::config::{Config, Names};
+use crate::config::{Config, SettingNames};
 
 /// Connections that may wait to be accepted: a fleet that reconnects at once.
 const BACKLOG: u32 = 4096;
@@ -92,7 +92,7 @@ fn beyond(members: &[(NodeId, Member)], me: NodeId) -> String {
 }
 
 /// Why a place cannot be listened on, told at the setting that wants it.
-fn refusal(names: &Names, key: &str, place: &Endpoint, error: &io::Error) -> String {
+fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error) -> String {
     let step = match key {
         "grpc_listen" => " + 1000",
         "peer_listen" => " - 1000",
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn other_reasons_are_told_with_what_to_write() {
         let said = |key, kind| {
-            refusal(&Names::default(), key, &Endpoint::loopback(53), &io::Error::from(kind))
+            refusal(&SettingNames::default(), key, &Endpoint::loopback(53), &io::Error::from(kind))
         };
         assert_eq!(
             said("http_listen", io::ErrorKind::AddrNotAvailable),

@@ -41,7 +41,7 @@ use std::process::{Command, ExitCode};
 
 use crate::cli::Invocation;
 use crate::config::Config;
-use crate::run::End;
+use crate::run::NodeEnd;
 
 /// Held polls cost less with it than with the system's allocator (docs/decisions).
 #[global_allocator]
@@ -83,8 +83,8 @@ fn serve(config: Config) -> ExitCode {
             served
         });
     match served {
-        Ok(End::Told) => ExitCode::SUCCESS,
-        Ok(End::Anew) => complain(&format!("start it again by hand: {}", start_again())),
+        Ok(NodeEnd::Told) => ExitCode::SUCCESS,
+        Ok(NodeEnd::Anew) => complain(&format!("start it again by hand: {}", start_again())),
         Err(error) => {
             tracing::error!(error = format!("{error:#}"), "quorate ends");
             complain(&format!("{error:#}"))

@@ -33,7 +33,7 @@ pub(crate) enum Operation {
 
 /// How it ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
-enum Answer {
+enum RequestOutcome {
     Done,
     NotFound,
     Refused,
@@ -44,7 +44,7 @@ enum Answer {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct AnswerLabels {
     operation: Operation,
-    answer: Answer,
+    answer: RequestOutcome,
 }
 
 /// How a poll ended.
@@ -75,7 +75,7 @@ struct PollLabels {
 
 /// The counters of one operation, looked up once.
 #[derive(Debug)]
-struct Answers {
+struct OutcomeCounters {
     done: Counter,
     not_found: Counter,
     refused: Counter,
@@ -87,12 +87,12 @@ struct Answers {
 #[derive(Debug)]
 pub(crate) struct Metrics {
     publish_seconds: Histogram,
-    publish: Answers,
-    get: Answers,
-    remove: Answers,
-    listen: Answers,
-    of_naming: Answers,
-    other: Answers,
+    publish: OutcomeCounters,
+    get: OutcomeCounters,
+    remove: OutcomeCounters,
+    listen: OutcomeCounters,
+    of_naming: OutcomeCounters,
+    other: OutcomeCounters,
     polls: Family<PollLabels, Counter>,
     in_advance: Counter,
     /// Connections that are open.
@@ -171,12 +171,12 @@ impl Metrics {
         );
         let of = |operation| {
             let counter = |answer| answers.get_or_create_owned(&AnswerLabels { operation, answer });
-            Answers {
-                done: counter(Answer::Done),
-                not_found: counter(Answer::NotFound),
-                refused: counter(Answer::Refused),
-                failed: counter(Answer::Failed),
-                unavailable: counter(Answer::Unavailable),
+            OutcomeCounters {
+                done: counter(RequestOutcome::Done),
+                not_found: counter(RequestOutcome::NotFound),
+                refused: counter(RequestOutcome::Refused),
+                failed: counter(RequestOutcome::Failed),
+                unavailable: counter(RequestOutcome::Unavailable),
             }
         };
         let polls = Family::<PollLabels, Counter>::default();

@@ -22,24 +22,24 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use self::info::Bodies;
-use self::reach::Reach;
+use self::reach::ProbeReach;
 use self::subscribe::Subscriptions;
 use self::udp::Udp;
 use crate::machine::Cpu;
 use crate::metrics::Metrics;
 use crate::operations::naming::switches::{self, Switches};
-use crate::operations::naming::{Unfit, agreed};
+use crate::operations::naming::{NamingError, agreed};
 use crate::operations::news::News;
 
 /// What can be chosen.
 #[derive(Debug, Clone)]
-pub(crate) struct Settings {
+pub(crate) struct NamingSettings {
     /// After a push of a service's list, changes wait for so long and go out together.
     pub(crate) merge_window: Duration,
     /// How long a write waits for its majority.
     pub(crate) deadline: Duration,
     /// Where instances are checked.
-    pub(crate) reach: Reach,
+    pub(crate) reach: ProbeReach,
 }
 
 /// Shared by all who serve.
@@ -47,7 +47,7 @@ pub(crate) struct Settings {
 pub(crate) struct Naming {
     node: Node,
     metrics: Arc<Metrics>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: NamingSettings,
     pub(crate) bodies: Bodies,
     pub(crate) subscriptions: Subscriptions,
     udp: Arc<Udp>,
@@ -61,7 +61,7 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
-    pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: Settings) -> Self {
+    pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
         let news = Arc::new(News::new(node.clone()));
         // The store alone: the node holds the registry, which holds this.
         let store = Arc::clone(node.store());
@@ -93,7 +93,7 @@ impl Naming {
     }
 
     /// Changes a switch at this node alone, until the cluster agrees upon others.
-    pub(crate) fn set_switch_here(&self, entry: &str, value: &str) -> Result<(), Unfit> {
+    pub(crate) fn set_switch_here(&self, entry: &str, value: &str) -> Result<(), NamingError> {
         let mut changed = (*self.switches()).clone();
         changed.set(entry, value)?;
         self.switches.lock().1 = Arc::new(changed);

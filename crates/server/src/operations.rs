@@ -34,7 +34,7 @@ pub(crate) mod waited;
 
 /// A part of a list that begins anywhere in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Part<T> {
+pub(crate) struct ListPart<T> {
     /// Of the whole list.
     pub(crate) total: usize,
     pub(crate) items: Vec<T>,
@@ -42,7 +42,7 @@ pub(crate) struct Part<T> {
     pub(crate) next: Option<usize>,
 }
 
-impl<T> Part<T> {
+impl<T> ListPart<T> {
     /// So many items behind those that are passed over.
     pub(crate) fn of(all: Vec<T>, skip: usize, most: usize) -> Self {
         let (total, end) = (all.len(), skip.saturating_add(most));
@@ -51,9 +51,9 @@ impl<T> Part<T> {
     }
 
     /// The same of what is made of the items.
-    pub(crate) fn map<U>(self, make: impl FnMut(T) -> U) -> Part<U> {
+    pub(crate) fn map<U>(self, make: impl FnMut(T) -> U) -> ListPart<U> {
         let Self { total, items, next } = self;
-        Part { total, items: items.into_iter().map(make).collect(), next }
+        ListPart { total, items: items.into_iter().map(make).collect(), next }
     }
 }
 

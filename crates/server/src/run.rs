@@ -26,12 +26,12 @@ use crate::access;
 use crate::access::tokens::random_text;
 use crate::answers::Answers;
 use crate::app::{self, App};
-use crate::audit::{Audit, Event};
+use crate::audit::{Audit, AuditEvent};
 use crate::config::settings::mistyped;
 use crate::config::{ClusterSecret, Config, RaftSettings};
 use crate::listeners::{self, Listeners};
 use crate::metrics::Metrics;
-use crate::naming::reach::Reach;
+use crate::naming::reach::ProbeReach;
 use crate::naming::{self, forget, probe, subscribe, udp};
 use crate::operations::{audit, lock, logins, news, upkeep};
 use crate::tls::expiry::Expiry;
@@ -59,7 +59,7 @@ impl Listeners {
 
 /// How a node ends that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum NodeEnd {
     /// It was told to.
     Told,
     /// Its process is to start again on the same data directory, as an operator has decided.
@@ -82,7 +82,7 @@ struct Ports {
 ///
 /// # Errors
 /// What kept it from starting, or why it cannot go on.
-pub(crate) async fn run(config: Config) -> anyhow::Result<End> {
+pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     let room = sockets::room(sockets::raise_file_limit(), segments(&config.raft));
     let connections = room.for_clients();
     data_dir::prepare(&config)?;
@@ -147,8 +147,10 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<End> {
     follow_certificates(&config, &expiry, &tasks, &stop);
     tasks.spawn(http::serve(http, app.clone(), stop.clone()));
     tasks.spawn(grpc::serve(grpc, server, stop.clone()));
-    let first =
-        founding::First { mode: config.auth, password_file: config.first_password_file.clone() };
+    let first = founding::FoundingSettings {
+        mode: config.auth,
+        password_file: config.first_password_file.clone(),
+    };
     tasks.spawn(stop.clone().run_until_cancelled_owned(founding::run(app.clone(), first)));
     tasks.spawn(stop.clone().run_until_cancelled_owned(readiness::tell(app.clone())));
     write_ports(&config.data_dir, &ports);
@@ -159,8 +161,8 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<End> {
         node = format!("{:016x}", node.id()), held_polls = held,
         version = env!("CARGO_PKG_VERSION"), "listens");
     let mut end = tokio::select! {
-        () = stopping.told() => Ok(End::Told),
-        () = node.starts_anew() => Ok(End::Anew),
+        () = stopping.told() => Ok(NodeEnd::Told),
+        () = node.starts_anew() => Ok(NodeEnd::Anew),
         failure = node.failed() => Err(failure),
     };
     readiness::tell_of_end();
@@ -169,8 +171,8 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<End> {
         tracing::warn!("stopping took too long: ending all the same");
     }
     // A signal that came meanwhile counts.
-    if end == Ok(End::Anew) && stopping.told().now_or_never().is_some() {
-        end = Ok(End::Told);
+    if end == Ok(NodeEnd::Anew) && stopping.told().now_or_never().is_some() {
+        end = Ok(NodeEnd::Told);
     }
     end.map_err(|failure| anyhow::anyhow!("this node can serve no more: {failure}"))
 }
@@ -211,9 +213,9 @@ fn follow_certificates(
 }
 
 /// For the audit log.
-fn started() -> Event {
+fn started() -> AuditEvent {
     let (action, resource) = ("start".to_owned(), env!("CARGO_PKG_VERSION").to_owned());
-    Event { action, resource, ..Event::default() }
+    AuditEvent { action, resource, ..AuditEvent::default() }
 }
 
 fn node_config(
@@ -305,12 +307,12 @@ fn edge(config: &Config) -> app::Edge {
     }
 }
 
-fn naming_settings(config: &Config, ports: &Ports) -> naming::Settings {
+fn naming_settings(config: &Config, ports: &Ports) -> naming::NamingSettings {
     let limits = &config.limits;
-    naming::Settings {
+    naming::NamingSettings {
         merge_window: limits.push_merge_window,
         deadline: limits.proposal_deadline,
-        reach: Reach {
+        reach: ProbeReach {
             networks: config.probe_networks.clone(),
             is_on_loopback: !config.clients_beyond_loopback(),
             own_ports: [ports.http, ports.grpc, ports.peer].into_iter().chain(ports.dns).collect(),
@@ -328,9 +330,9 @@ async fn tend_access(app: App) {
     );
 }
 
-fn grpc_limits(config: &Config, connections: usize) -> grpc::Limits {
+fn grpc_limits(config: &Config, connections: usize) -> grpc::ConnectionLimits {
     let limits = &config.limits;
-    grpc::Limits {
+    grpc::ConnectionLimits {
         connections: limits.max_grpc_connections.unwrap_or(connections).min(connections),
         per_ip: limits.max_grpc_connections_per_ip.unwrap_or(connections),
     }
@@ -369,7 +371,7 @@ async fn access_settings(
     config: &Config,
     node: &Node,
     (issuer_failures, password_checks): (Counter, Counter),
-) -> access::Settings {
+) -> access::AccessSettings {
     let failed = |error: std::io::Error| {
         tracing::warn!(%error, "no secret can be kept in the data directory");
         random_text(43).unwrap_or_default()
@@ -381,7 +383,7 @@ async fn access_settings(
             "tokens of a Nacos cluster count: take token_key_file out when its clients have logged in here"
         );
     }
-    access::Settings {
+    access::AccessSettings {
         is_reachable: config.clients_beyond_loopback(),
         waits: config.clients_beyond_loopback() || config.auth.is_some(),
         is_made_lately: node.is_made_lately().await,

@@ -34,13 +34,13 @@ struct LastSwitches {
 
 /// The switches as last read.
 #[derive(Debug)]
-pub(crate) struct Switches {
+pub(crate) struct SwitchCache {
     key: GroupKey,
     defaults: Values,
     last: Mutex<LastSwitches>,
 }
 
-impl Switches {
+impl SwitchCache {
     /// Without a configuration the hold is at least `least_hold`.
     pub(crate) fn new(least_hold: Duration) -> Self {
         let group = Group::parse(GROUP).expect("a constant that is a group");
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn lines_become_values() {
         let ms = Duration::from_millis;
-        let switches = Switches::new(ms(10_000));
+        let switches = SwitchCache::new(ms(10_000));
         let values = |lead, least_hold, fixed: Option<u64>| Values {
             lead: ms(lead),
             least_hold: ms(least_hold),

@@ -4,7 +4,7 @@ use quorate_core::kind::cell::Cell;
 use quorate_core::store::State;
 use subtle::ConstantTimeEq;
 
-use super::issuers::Said;
+use super::issuers::IssuerClaims;
 use super::records::{self, ApiToken, User};
 use super::tokens::{self, Claims};
 use super::{Access, NOBODY, Session, View};
@@ -83,7 +83,7 @@ impl Access {
                 Ok(Session { is_whole: false, ..session })
             };
         }
-        if let Some(said) = Said::of_credential(id) {
+        if let Some(said) = IssuerClaims::of_credential(id) {
             return said.session(state, until);
         }
         let user: User = records::read(state, &records::user_cell(name)).ok_or("token invalid!")?;

@@ -21,8 +21,8 @@ use rustls::ClientConfig;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::tokens::Tokens;
-use super::issuers::{GROUPS, Said};
+use self::tokens::DirectoryTokens;
+use super::issuers::{GROUPS, IssuerClaims};
 use super::passwords::Tag;
 use super::{Access, Busy, records};
 use crate::text::pattern::covers;
@@ -72,29 +72,29 @@ impl fmt::Debug for DirectorySettings {
 }
 
 /// The groups of who has the right password; `None`: wrong, or nobody is called so.
-type Found = Option<Vec<String>>;
+type DirectoryGroups = Option<Vec<String>>;
 
 /// See the module.
 pub(super) struct Directory {
     settings: DirectorySettings,
-    remembered: Mutex<HashMap<Tag, (Instant, Found)>>,
-    tokens: Tokens,
+    remembered: Mutex<HashMap<Tag, (Instant, DirectoryGroups)>>,
+    tokens: DirectoryTokens,
     asking: Semaphore,
 }
 
 impl Directory {
     pub(super) fn new(settings: DirectorySettings) -> Self {
-        let (tokens, asking) = (Tokens::default(), Semaphore::new(ASKING));
+        let (tokens, asking) = (DirectoryTokens::default(), Semaphore::new(ASKING));
         Self { settings, remembered: Mutex::default(), tokens, asking }
     }
 
-    fn remembered(&self, tag: &Tag) -> Option<Found> {
+    fn remembered(&self, tag: &Tag) -> Option<DirectoryGroups> {
         let remembered = self.remembered.lock();
         let (until, found) = remembered.get(tag)?;
         (Instant::now() < *until).then(|| found.clone())
     }
 
-    async fn ask(&self, name: &str, password: &str) -> Result<Found, Busy> {
+    async fn ask(&self, name: &str, password: &str) -> Result<DirectoryGroups, Busy> {
         let _asks = self.asking.try_acquire().map_err(|_| Busy)?;
         let asked = timeout(PATIENCE, self.find(name, password)).await;
         match asked.unwrap_or_else(|elapsed| Err(elapsed.into())) {
@@ -133,7 +133,7 @@ impl Directory {
         }
     }
 
-    async fn find(&self, name: &str, password: &str) -> Result<Found, LdapError> {
+    async fn find(&self, name: &str, password: &str) -> Result<DirectoryGroups, LdapError> {
         self.connected(async |ldap| {
             let Some((dn, groups)) = self.look_up(ldap, name).await? else { return Ok(None) };
             let bound = ldap.simple_bind(&dn, password).await?;
@@ -264,7 +264,7 @@ impl Access {
             records::issuers(state).filter_map(|(_, mut it, _)| it.claims.remove(GROUPS)).collect();
         Some(found.map(|mut groups| {
             groups.retain(|group| patterns.iter().any(|pattern| covers(pattern, group)));
-            Said::in_directory(name, &groups).credential()
+            IssuerClaims::in_directory(name, &groups).credential()
         }))
     }
 

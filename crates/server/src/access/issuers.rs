@@ -29,9 +29,9 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 use self::browser::{ClientSecrets, MOST_CHANGED, NoLogin};
-use self::fetch::{About, Key, Keys};
-pub(crate) use self::place::Place;
-pub(super) use self::said::Said;
+use self::fetch::{Discovery, Keys, PublicKey};
+pub(crate) use self::place::WebAddress;
+pub(super) use self::said::IssuerClaims;
 use super::records::{self, Issuer};
 use super::{Access, Busy};
 
@@ -65,7 +65,7 @@ enum Asking {
 
 /// What is known of an issuer's keys.
 #[derive(Debug, Default)]
-struct Held {
+struct IssuerKeys {
     keys: Keys,
     /// When they were fetched; `None`: never.
     fetched: Option<Instant>,
@@ -77,10 +77,10 @@ struct Held {
     /// Else why not.
     fault: String,
     /// What it said of itself when the keys were fetched.
-    about: Arc<About>,
+    about: Arc<Discovery>,
 }
 
-impl Held {
+impl IssuerKeys {
     /// Has it asked, unless that was done lately; false when it will not be.
     fn want(&mut self, now: Instant) -> bool {
         let is_early = self.asked.is_some_and(|asked| now.duration_since(asked) < ASK_EVERY);
@@ -100,14 +100,14 @@ impl Held {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct IssuerClaim {
     iss: String,
 }
 
 /// See the module.
 pub(crate) struct Issuers {
     /// By URL: those alone that an operator has named.
-    held: Mutex<HashMap<Box<str>, Held>>,
+    held: Mutex<HashMap<Box<str>, IssuerKeys>>,
     /// Somebody is to be asked.
     wanted: Notify,
     /// Counts answers.
@@ -146,7 +146,7 @@ impl Issuers {
         token: &str,
         issuers: &[Issuer],
         now: Instant,
-    ) -> Result<Said, &'static str> {
+    ) -> Result<IssuerClaims, &'static str> {
         let id = decode_header(token).ok().and_then(|header| header.kid);
         let (Some(id), Some(iss)) = (id, named_by(token)) else { return Err("token invalid!") };
         let audiences: Vec<_> = issuers
@@ -165,7 +165,7 @@ impl Issuers {
         rules.set_issuer(&[&iss]);
         rules.set_audience(&audiences);
         let read = decode::<Value>(token, &key.key, &rules);
-        let said = Said(read.map_err(|error| fault(error.kind()))?.claims);
+        let said = IssuerClaims(read.map_err(|error| fault(error.kind()))?.claims);
         let subject = said.subject();
         if subject.len() > LONGEST_SUBJECT || subject.chars().any(char::is_control) {
             return Err("token invalid!");
@@ -173,12 +173,17 @@ impl Issuers {
         Ok(said)
     }
 
-    fn key(&self, issuer: &str, id: &str, now: Instant) -> Option<Arc<Key>> {
+    fn key(&self, issuer: &str, id: &str, now: Instant) -> Option<Arc<PublicKey>> {
         self.look(issuer, now, |held| held.keys.get(id).cloned())
     }
 
     /// Looks at what is known of an issuer, and has it asked again in time.
-    fn look<T>(&self, issuer: &str, now: Instant, look: impl Fn(&Held) -> Option<T>) -> Option<T> {
+    fn look<T>(
+        &self,
+        issuer: &str,
+        now: Instant,
+        look: impl Fn(&IssuerKeys) -> Option<T>,
+    ) -> Option<T> {
         let mut held = self.held.lock();
         let held = held.get_mut(issuer)?;
         let age = now.duration_since(held.fetched?);
@@ -192,7 +197,7 @@ impl Issuers {
     ///
     /// # Errors
     /// It does not answer, or not as it should.
-    async fn about(&self, issuer: &str) -> Result<Arc<About>, NoLogin> {
+    async fn about(&self, issuer: &str) -> Result<Arc<Discovery>, NoLogin> {
         let about = || self.look(issuer, Instant::now(), |held| Some(Arc::clone(&held.about)));
         if let Some(about) = about() {
             return Ok(about);
@@ -278,7 +283,7 @@ impl Access {
         &self,
         state: &State,
         token: &str,
-    ) -> Option<Result<Said, &'static str>> {
+    ) -> Option<Result<IssuerClaims, &'static str>> {
         let mut known = records::issuers(state).map(|(_, issuer, _)| issuer).peekable();
         if !Issuers::is_theirs(token) || known.peek().is_none() {
             return None;
@@ -304,7 +309,7 @@ impl Access {
 
 /// The issuer that a token names. Nothing is proven by it.
 fn named_by(token: &str) -> Option<String> {
-    insecure_decode_claims::<Named>(token).ok().map(|named| named.iss)
+    insecure_decode_claims::<IssuerClaim>(token).ok().map(|named| named.iss)
 }
 
 fn fault(kind: &ErrorKind) -> &'static str {

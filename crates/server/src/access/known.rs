@@ -14,7 +14,7 @@ const KNOWN_BYTES: usize = 64 << 20;
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct SessionCache {
     /// [`quorate_core::store::Store::access_changes`] that this was made of.
     pub(super) at: u64,
     /// By tokens that were sent.
@@ -27,7 +27,7 @@ pub(super) struct Known {
     bytes: usize,
 }
 
-impl Known {
+impl SessionCache {
     /// Forgets all when the rights have changed, or when it is too much.
     pub(super) fn renew(&mut self, at: u64) {
         let most = self.tokens.len().max(self.others.len()).max(self.rights.len());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_core::store::State;
 
 use super::records::{self, Salts, User};
-use super::tokens::{self, Claims, Key};
+use super::tokens::{self, Claims, SigningKey};
 use super::{Access, Busy, Judgement, NO_TOKEN, NOBODY};
 use crate::clock;
 
@@ -164,13 +164,13 @@ impl Access {
     }
 
     /// What tokens are signed with: the first now, the others before.
-    pub(super) fn keys(&self, state: &State) -> Vec<Key> {
+    pub(super) fn keys(&self, state: &State) -> Vec<SigningKey> {
         let Salts { current, older } =
             records::read(state, &records::salts_cell()).unwrap_or_default();
         let older = older.into_iter().map(|old| (old.salt, old.until_ms / 1000));
         let secrets = &self.settings.secrets;
         let of_salt = |(salt, until): (String, u64)| {
-            secrets.iter().map(move |secret| Key::derive(secret.as_bytes(), &salt, until))
+            secrets.iter().map(move |secret| SigningKey::derive(secret.as_bytes(), &salt, until))
         };
         std::iter::once((current, u64::MAX)).chain(older).flat_map(of_salt).collect()
     }

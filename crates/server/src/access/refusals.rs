@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::rules::Action;
-use crate::audit::{Actor, Audit, Event, Outcome, Wanted, files};
+use crate::audit::{Actor, Audit, AuditEvent, AuditFilter, Outcome, files};
 use crate::clock;
 
 /// Different ones that are kept.
@@ -24,7 +24,7 @@ const EARLIER: &str = "noted before this node started";
 /// Refusals of one caller that are alike.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Refusal {
+pub(crate) struct RefusalSummary {
     /// Empty: nobody was known.
     pub(crate) user: String,
     pub(crate) address: String,
@@ -40,7 +40,7 @@ pub(crate) struct Refusal {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Key {
+struct RefusalKey {
     user: Box<str>,
     address: IpAddr,
     /// What the client calls itself.
@@ -50,7 +50,7 @@ struct Key {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Row {
+struct RefusalCount {
     reason: &'static str,
     count: u64,
     last_ms: u64,
@@ -60,7 +60,7 @@ struct Row {
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     /// Since it started.
-    rows: Mutex<HashMap<Key, Row>>,
+    rows: Mutex<HashMap<RefusalKey, RefusalCount>>,
     /// In milliseconds since 1970.
     started_ms: u64,
     audit: Arc<Audit>,
@@ -81,7 +81,7 @@ impl Refusals {
         (resource, action): (&str, Action),
         (reason, is_enforced): (&'static str, bool),
     ) {
-        self.audit.note(Event {
+        self.audit.note(AuditEvent {
             actor: Actor {
                 user: user.to_owned(),
                 address: address.to_canonical().to_string(),
@@ -92,7 +92,7 @@ impl Refusals {
             resource: resource.to_owned(),
             outcome: if is_enforced { Outcome::Refused } else { Outcome::Observed },
         });
-        let key = Key {
+        let key = RefusalKey {
             user: user.into(),
             address: address.to_canonical(),
             client: short(client),
@@ -103,33 +103,34 @@ impl Refusals {
         if rows.len() >= MOST && !rows.contains_key(&key) {
             return;
         }
-        let row = rows.entry(key).or_insert(Row { reason, count: 0, last_ms: 0 });
+        let row = rows.entry(key).or_insert(RefusalCount { reason, count: 0, last_ms: 0 });
         (row.reason, row.count, row.last_ms) = (reason, row.count + 1, clock::unix_ms());
     }
 
     /// Those of the last day that the audit log has from before this node started.
-    fn earlier(&self) -> io::Result<HashMap<Key, Row>> {
+    fn earlier(&self) -> io::Result<HashMap<RefusalKey, RefusalCount>> {
         let since_ms = clock::unix_ms().saturating_sub(LATELY_MS);
         let mut rows = HashMap::new();
         if since_ms >= self.started_ms {
             return Ok(rows);
         }
-        let wanted = Wanted { since_ms, user: None, is_refused: true };
+        let wanted = AuditFilter { since_ms, user: None, is_refused: true };
         let (found, _) = files::newest(&self.audit.directory, &wanted, MOST)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
-            let Event { actor, action, resource, .. } = record.event;
+            let AuditEvent { actor, action, resource, .. } = record.event;
             // Logins are there, too.
             let actions = [Action::Read, Action::Write, Action::Administer];
             let action = actions.into_iter().find(|it| it.word() == action);
             let (Some(action), Ok(address)) = (action, actor.address.parse()) else { continue };
-            let key = Key {
+            let key = RefusalKey {
                 user: actor.user.into(),
                 address,
                 client: short(&actor.client),
                 resource: resource.into(),
                 action: action.letter(),
             };
-            let row = rows.entry(key).or_insert(Row { reason: EARLIER, count: 0, last_ms: 0 });
+            let row =
+                rows.entry(key).or_insert(RefusalCount { reason: EARLIER, count: 0, last_ms: 0 });
             (row.count, row.last_ms) = (row.count + record.count, record.time_ms);
         }
         Ok(rows)
@@ -139,13 +140,13 @@ impl Refusals {
     ///
     /// # Errors
     /// The audit log cannot be read.
-    pub(crate) fn list(&self) -> io::Result<Vec<Refusal>> {
+    pub(crate) fn list(&self) -> io::Result<Vec<RefusalSummary>> {
         let mut rows = self.earlier()?;
         for (key, row) in &*self.rows.lock() {
-            let held = rows.entry(key.clone()).or_insert(Row { count: 0, ..*row });
-            *held = Row { count: held.count + row.count, ..*row };
+            let held = rows.entry(key.clone()).or_insert(RefusalCount { count: 0, ..*row });
+            *held = RefusalCount { count: held.count + row.count, ..*row };
         }
-        let row = |(key, row): (&Key, &Row)| Refusal {
+        let row = |(key, row): (&RefusalKey, &RefusalCount)| RefusalSummary {
             user: key.user.to_string(),
             address: key.address.to_string(),
             client: key.client.to_string(),

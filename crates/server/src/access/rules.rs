@@ -200,7 +200,7 @@ impl Starred {
 
 /// Which keys a permission is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Pattern {
+struct ResourcePattern {
     namespace: Starred,
     group: Starred,
     /// `None`: any.
@@ -208,7 +208,7 @@ struct Pattern {
     name: Starred,
 }
 
-impl Pattern {
+impl ResourcePattern {
     fn parse(text: &str) -> Option<Self> {
         if text.chars().any(|letter| "()[]{}+?^$|\\".contains(letter)) {
             return None;
@@ -243,10 +243,12 @@ impl Pattern {
 
 /// Whether a resource grants anything here.
 pub(crate) fn is_understood(resource: &str) -> bool {
-    resource == "*" || !Area::named(resource).is_empty() || Pattern::parse(resource).is_some()
+    resource == "*"
+        || !Area::named(resource).is_empty()
+        || ResourcePattern::parse(resource).is_some()
 }
 
-type Grant = (Pattern, Actions);
+type Grant = (ResourcePattern, Actions);
 
 /// What is granted in one namespace.
 #[derive(Debug, Default)]
@@ -293,7 +295,7 @@ impl Rights {
         for area in Area::named(resource) {
             self.areas.entry(*area).or_default().add(actions);
         }
-        let Some(pattern) = Pattern::parse(resource) else { return };
+        let Some(pattern) = ResourcePattern::parse(resource) else { return };
         self.some.add(actions);
         if pattern.namespace.has_stars() {
             self.others.push((pattern, actions));
@@ -314,12 +316,13 @@ impl Rights {
         if self.is_admin {
             return true;
         }
-        let by = |grants: &[Grant], covers: fn(&Pattern, Place<'_>) -> bool| {
+        let by = |grants: &[Grant], covers: fn(&ResourcePattern, Place<'_>) -> bool| {
             grants.iter().any(|(pattern, actions)| {
                 actions.has(action) && covers(pattern, place) && pattern.covers_name(place)
             })
         };
-        let in_group = |pattern: &Pattern, place: Place<'_>| pattern.group.covers(place.group);
+        let in_group =
+            |pattern: &ResourcePattern, place: Place<'_>| pattern.group.covers(place.group);
         if let Some(space) = self.spaces.get(place.namespace) {
             let of_group = space.groups.get(place.group).map_or(&[][..], Vec::as_slice);
             if space.all.has(action) || by(of_group, |_, _| true) || by(&space.others, in_group) {

@@ -18,15 +18,15 @@ const REMEMBERED: usize = 100_000;
 
 /// What is signed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Request<'a> {
+pub(crate) struct SignedRequest<'a> {
     pub(crate) method: &'a str,
     /// With the query.
     pub(crate) path: &'a str,
     pub(crate) body: &'a [u8],
 }
 
-fn text_of(request: &Request<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
-    let Request { method, path, body } = request;
+fn text_of(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
+    let SignedRequest { method, path, body } = request;
     let mut text = format!("{method}\n{path}\n{time_ms}\n{nonce}\n").into_bytes();
     text.extend_from_slice(digest::digest(&digest::SHA256, body).as_ref());
     text
@@ -36,7 +36,7 @@ fn text_of(request: &Request<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
 ///
 /// # Errors
 /// There are no random numbers.
-pub(crate) fn sign(secret: &[u8], request: &Request<'_>) -> Result<String, String> {
+pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, String> {
     let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let tag = hmac::sign(&key, &text_of(request, time_ms, &nonce));
@@ -50,7 +50,7 @@ pub(super) struct Signed(Mutex<HashMap<Box<str>, u64>>);
 impl Signed {
     /// Whether a request was signed with this secret, lately, and comes for the first time. `given` is what
     /// stands behind the scheme.
-    pub(super) fn is_right(&self, secret: &[u8], request: &Request<'_>, given: &str) -> bool {
+    pub(super) fn is_right(&self, secret: &[u8], request: &SignedRequest<'_>, given: &str) -> bool {
         let [time, nonce, tag] = given.split('.').collect::<Vec<_>>()[..] else { return false };
         let Ok(time_ms) = time.parse::<u64>() else { return false };
         let now = clock::unix_ms();
@@ -75,14 +75,14 @@ mod tests {
 
     #[test]
     fn a_signed_request_counts_once_and_as_it_is() {
-        let request = Request { method: "POST", path: "/a?b=c", body: b"body" };
+        let request = SignedRequest { method: "POST", path: "/a?b=c", body: b"body" };
         let given = sign(b"secret", &request).unwrap();
         let given = given.strip_prefix(SCHEME).unwrap();
         let signed = Signed::default();
         for other in [
-            Request { method: "GET", ..request },
-            Request { path: "/a?b=d", ..request },
-            Request { body: b"", ..request },
+            SignedRequest { method: "GET", ..request },
+            SignedRequest { path: "/a?b=d", ..request },
+            SignedRequest { body: b"", ..request },
         ] {
             assert!(!signed.is_right(b"secret", &other, given));
         }

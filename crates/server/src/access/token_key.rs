@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::slice::from_ref;
 
-use super::tokens::{self, Claims, Key};
+use super::tokens::{self, Claims, SigningKey};
 use crate::text::base64;
 
 /// As the reference demands.
@@ -25,7 +25,7 @@ const PRINTED: &[&str] = &[
 
 /// See the module.
 #[derive(Clone)]
-pub(crate) struct TokenKey(Key);
+pub(crate) struct TokenKey(SigningKey);
 
 impl fmt::Debug for TokenKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -118,14 +118,14 @@ mod tests {
         let key = "bW9yZSB0aGFuIDMyIGJ5dGVzIG9mIGEgY2x1c3RlcidzIG93biBrZXk=";
         let plain = "more than 32 bytes of a cluster's own key".as_bytes().to_vec();
         let claims = Claims { sub: "ada".to_owned(), exp: 9, cid: String::new() };
-        let token = Key::from(plain).sign(&claims).unwrap();
+        let token = SigningKey::from(plain).sign(&claims).unwrap();
         for written in [key.to_owned(), format!(" {key}\r\n"), format!("NACOS_AUTH_TOKEN={key}")] {
             let read = TokenKey::parse(&written).unwrap().read(&token, 9);
             assert_eq!(read, Ok(claims.clone()), "{written}");
         }
         // No Base64, for its signs.
         let own = "our-own.key!of:more,than;32(letters)";
-        let token = Key::from(own.as_bytes().to_vec()).sign(&claims).unwrap();
+        let token = SigningKey::from(own.as_bytes().to_vec()).sign(&claims).unwrap();
         assert_eq!(TokenKey::parse(own).unwrap().read(&token, 9), Ok(claims));
         assert_eq!(TokenKey::parse(key).unwrap().read(&token, 9), Err(tokens::STRANGE));
     }

@@ -24,19 +24,19 @@ pub(super) const STRANGE: &str = "Invalid signature";
 
 /// What tokens are signed with.
 #[derive(Clone)]
-pub(super) struct Key {
+pub(super) struct SigningKey {
     bytes: Vec<u8>,
     /// Its tokens count no longer than until then, in seconds since 1970.
     until: u64,
 }
 
-impl From<Vec<u8>> for Key {
+impl From<Vec<u8>> for SigningKey {
     fn from(bytes: Vec<u8>) -> Self {
         Self { bytes, until: u64::MAX }
     }
 }
 
-impl Key {
+impl SigningKey {
     /// That of this cluster: nobody can make it of the replicated state alone.
     pub(super) fn derive(secret: &[u8], salt: &str, until: u64) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
@@ -62,7 +62,7 @@ const HEADERS: [(&str, Algorithm); 3] = [
 ///
 /// # Errors
 /// The reference's words.
-pub(super) fn read(keys: &[Key], token: &str, now: u64) -> Result<Claims, &'static str> {
+pub(super) fn read(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims, &'static str> {
     let header = match token.splitn(4, '.').collect::<Vec<_>>()[..] {
         [header, _, _] => header,
         _ => return Err("token invalid!"),
@@ -166,13 +166,13 @@ mod tests {
     fn tokens_have_the_form_of_the_reference() {
         let token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJuYWNvcyIsImV4cCI6NDEwMjQ0NDgwMH0.\
                      f1zl3RiDjLY_Pq5GTM-GPv7l2h_TXxGBVBfrDtSPrkg";
-        let key = Key::from(b"ThisIsMyCustomSecretKey012345678".to_vec());
-        let read = |keys: &[Key], token: &str, now| read(keys, token, now);
+        let key = SigningKey::from(b"ThisIsMyCustomSecretKey012345678".to_vec());
+        let read = |keys: &[SigningKey], token: &str, now| read(keys, token, now);
         assert_eq!(read(from_ref(&key), token, 1), Ok(claims(4_102_444_800)));
         let (before, after) = (4_102_444_800, 4_102_444_801);
         assert!(read(from_ref(&key), token, before).is_ok());
         assert_eq!(read(from_ref(&key), token, after), Err("token expired!"));
-        let other = Key::from(vec![0; 32]);
+        let other = SigningKey::from(vec![0; 32]);
         assert_eq!(read(from_ref(&other), token, 1), Err("Invalid signature"));
         assert!(read(&[other, key.clone()], token, 1).is_ok(), "two keys count");
         for header in ["eyJ0eXAiOiJKV1QiLCJhbGciOiJIUzI1NiJ9", "eyJhbGciOiJub25lIn0"] {
@@ -185,7 +185,7 @@ mod tests {
         let own = key.sign(&Claims { cid: "c".to_owned(), ..claims(9) }).unwrap();
         assert!(own.starts_with("eyJhbGciOiJIUzI1NiJ9."));
         assert_eq!(read(from_ref(&key), &own, 9).map(|claims| claims.cid), Ok("c".to_owned()));
-        let old = Key { until: 8, ..key };
+        let old = SigningKey { until: 8, ..key };
         assert_eq!(read(from_ref(&old), token, 8).map(|claims| claims.exp), Ok(8));
         assert_eq!(read(&[old], token, 9), Err("token expired!"));
     }
@@ -193,9 +193,9 @@ mod tests {
     #[test]
     fn keys_follow_from_secret_and_salt() {
         let keys = [("a", ""), ("a", "1"), ("b", "")]
-            .map(|(secret, salt)| Key::derive(secret.as_bytes(), salt, 0).bytes);
+            .map(|(secret, salt)| SigningKey::derive(secret.as_bytes(), salt, 0).bytes);
         assert!(keys[0] != keys[1] && keys[0] != keys[2] && keys[0].len() == 32);
-        assert_eq!(Key::derive(b"a", "", 0).bytes, keys[0]);
+        assert_eq!(SigningKey::derive(b"a", "", 0).bytes, keys[0]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
-use super::client::{Reach, Server};
+use super::client::{Reach, Remote};
 use super::data::saved;
 use super::import::ImportTask;
 use super::show::{self, complain, row, table};
@@ -26,7 +26,7 @@ pub(crate) enum Password {
 
 /// What is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shown {
+pub(crate) enum AccessListing {
     Users,
     Roles,
     Tokens,
@@ -41,7 +41,7 @@ pub(crate) enum AccessTask {
     Show {
         reach: Reach,
         is_json: bool,
-        shown: Shown,
+        shown: AccessListing,
     },
     Change {
         reach: Reach,
@@ -76,12 +76,15 @@ impl AccessTask {
         match self {
             Self::Show { reach, is_json, shown } => {
                 let path = match shown {
-                    Shown::Refusals => format!("{PATH}/refusals"),
+                    AccessListing::Refusals => format!("{PATH}/refusals"),
                     // Nodes of earlier releases pass over the question.
-                    Shown::Tokens => format!("{PATH}?uses=true"),
-                    Shown::Users | Shown::Roles | Shown::Issuers | Shown::Status => PATH.to_owned(),
+                    AccessListing::Tokens => format!("{PATH}?uses=true"),
+                    AccessListing::Users
+                    | AccessListing::Roles
+                    | AccessListing::Issuers
+                    | AccessListing::Status => PATH.to_owned(),
                 };
-                let answer = good(&Server::open(&reach)?.get(&path).await?)?;
+                let answer = good(&Remote::open(&reach)?.get(&path).await?)?;
                 if let Some(silent @ 1..) = answer["silentNodes"].as_u64() {
                     complain(&format!("{silent} nodes did not answer: theirs are not among these"));
                 }
@@ -89,17 +92,17 @@ impl AccessTask {
             }
             Self::Audit { reach, is_json, query } => {
                 let path = format!("/quorate/v1/audit?{query}");
-                let answer = good(&Server::open(&reach)?.get(&path).await?)?;
+                let answer = good(&Remote::open(&reach)?.get(&path).await?)?;
                 Ok(if is_json { format!("{answer:#}\n") } else { audit::listed(&answer) })
             }
             Self::Import(task) => task.perform().await,
             Self::CheckAudit { reach, is_json } => {
-                let answer = good(&Server::open(&reach)?.get("/quorate/v1/audit/check").await?)?;
+                let answer = good(&Remote::open(&reach)?.get("/quorate/v1/audit/check").await?)?;
                 let text = if is_json { format!("{answer:#}\n") } else { audit::checked(&answer) };
                 if answer["isWhole"] == true { Ok(text) } else { Err(text.trim_end().to_owned()) }
             }
             Self::Change { reach, is_json, mut change, password } => {
-                let server = Server::open(&reach)?;
+                let server = Remote::open(&reach)?;
                 if let Some(password) = password.map(read_password).transpose()?.flatten()
                     && let Some(wanted) = change.as_object_mut()
                 {
@@ -153,12 +156,12 @@ fn joined(value: &Value) -> String {
     all.collect::<Vec<_>>().join(",")
 }
 
-fn text_of(answer: &Value, shown: Shown) -> String {
+fn text_of(answer: &Value, shown: AccessListing) -> String {
     let all = |key: &str| answer[key].as_array().cloned().unwrap_or_default();
     let yes = |value: &Value| if value == true { "yes" } else { "-" };
     let mut rows = Vec::new();
     match shown {
-        Shown::Users => {
+        AccessListing::Users => {
             rows.push(row(["USER", "ADMIN", "DISABLED", "PASSWORD", "ROLES"]));
             rows.extend(all("users").iter().map(|it| {
                 let (admin, disabled) = (yes(&it["isAdmin"]), yes(&it["isDisabled"]));
@@ -166,7 +169,7 @@ fn text_of(answer: &Value, shown: Shown) -> String {
                 row([&name, admin, disabled, yes(&it["hasPassword"]), &joined(&it["roles"])])
             }));
         }
-        Shown::Roles => {
+        AccessListing::Roles => {
             rows.push(row(["ROLE", "RESOURCE", "ACTIONS"]));
             for role in all("roles") {
                 let name = show::text(&role["name"]);
@@ -181,7 +184,7 @@ fn text_of(answer: &Value, shown: Shown) -> String {
                 }));
             }
         }
-        Shown::Tokens => {
+        AccessListing::Tokens => {
             rows.push(row(["ID", "USER", "ROLES", "ENDS", "USED"]));
             rows.extend(all("tokens").iter().map(|it| {
                 let roles = if it["roles"].is_null() { "all".into() } else { joined(&it["roles"]) };
@@ -195,7 +198,7 @@ fn text_of(answer: &Value, shown: Shown) -> String {
                 row([id, name, roles, ends, date(&it["used"], 1000)])
             }));
         }
-        Shown::Issuers => {
+        AccessListing::Issuers => {
             rows.push(row(["ISSUER", "URL", "AUDIENCE", "CLAIMS", "ROLES", "LOGIN"]));
             rows.extend(all("issuers").iter().map(|it| {
                 let [name, url, audience] =
@@ -207,7 +210,7 @@ fn text_of(answer: &Value, shown: Shown) -> String {
                 row([&*name, &url, &audience, &claims, &joined(&it["roles"]), login])
             }));
         }
-        Shown::Refusals => {
+        AccessListing::Refusals => {
             let header =
                 ["LAST", "USER", "ADDRESS", "CLIENT", "RESOURCE", "ACTION", "COUNT", "REASON"];
             rows.push(row(header));
@@ -222,7 +225,7 @@ fn text_of(answer: &Value, shown: Shown) -> String {
                 cells
             }));
         }
-        Shown::Status => {
+        AccessListing::Status => {
             rows.push(row(["mode", &*show::text(&answer["mode"])]));
             rows.push(row(["here", &*show::text(&answer["here"])]));
             for key in ["users", "roles", "tokens"] {
@@ -290,11 +293,11 @@ mod tests {
                 {"id": "3", "name": "ci", "roles": ["a"], "isPassword": true, "until": 1_798_761_600}]});
         for (shown, want) in [
             (
-                Shown::Users,
+                AccessListing::Users,
                 "USER  ADMIN  DISABLED  PASSWORD  ROLES\nme    yes    -         yes       a,b\n",
             ),
             (
-                Shown::Tokens,
+                AccessListing::Tokens,
                 "ID  USER  ROLES  ENDS                           USED\n\
                  1   me    all    2027-01-01T00:00:00.000+00:00  -\n\
                  2   ci    a      with the password              -\n\
@@ -303,8 +306,8 @@ mod tests {
         ] {
             assert_eq!(text_of(&answer, shown), want);
         }
-        assert!(text_of(&answer, Shown::Roles).contains("x|y (grants nothing)"));
-        assert!(text_of(&answer, Shown::Status).starts_with("mode    enforce\n"));
+        assert!(text_of(&answer, AccessListing::Roles).contains("x|y (grants nothing)"));
+        assert!(text_of(&answer, AccessListing::Status).starts_with("mode    enforce\n"));
     }
 
     #[test]

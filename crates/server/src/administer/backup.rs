@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use super::client::{Reach, Server};
+use super::client::{Reach, Remote};
 use super::{good, show};
 use crate::text::digits::hex;
 
@@ -66,7 +66,7 @@ async fn backup(reach: &Reach, out: &Path) -> Result<String, String> {
 
 /// Writes it beside its place, and moves it there when it is whole.
 async fn fetch(reach: &Reach, out: &Path, beside: &Path) -> Result<String, String> {
-    let server = Server::open(reach)?;
+    let server = Remote::open(reach)?;
     let begun = good(&server.post("/quorate/v1/backup", &Value::Null).await?)?;
     let name = begun["name"].as_str().unwrap_or_default();
     let size = begun["sizeBytes"].as_u64().unwrap_or_default();

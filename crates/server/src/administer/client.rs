@@ -42,7 +42,7 @@ const JSON: &str = "application/json";
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 
 /// What is sent.
-pub(super) struct Message<'a> {
+pub(super) struct OutgoingRequest<'a> {
     pub(super) method: Method,
     pub(super) path: &'a str,
     /// The media type of the body.
@@ -85,7 +85,7 @@ enum Proof {
 }
 
 /// A node to ask, or several that stand for each other.
-pub(super) struct Server {
+pub(super) struct Remote {
     /// Each `HOST:PORT`.
     addresses: Vec<String>,
     /// Which of them answered last.
@@ -106,7 +106,7 @@ pub(super) struct Server {
     first_login: OnceCell<bool>,
 }
 
-impl Server {
+impl Remote {
     /// A node, and the first proof that there is: a token, the operator's key, the cluster's secret.
     pub(super) fn open(reach: &Reach) -> Result<Self, String> {
         let Reach { server, ca_file, secret_file, token_file, token, username, data_dir, .. } =
@@ -260,7 +260,7 @@ impl Server {
         path: &str,
         (form, body): (&str, Bytes),
     ) -> Result<Answer, String> {
-        self.send(&Message { method, path, form, body, headers: &[] }).await
+        self.send(&OutgoingRequest { method, path, form, body, headers: &[] }).await
     }
 
     /// Logs in who has a password. Whether there is a new token.
@@ -268,7 +268,7 @@ impl Server {
         let Some((name, password)) = &self.login else { return Ok(false) };
         let form = format!("username={}&password={}", encoded(name), encoded(password));
         let (path, body) = ("/v3/auth/user/login", form.into());
-        let login = Message { method: Method::POST, path, form: FORM, body, headers: &[] };
+        let login = OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
         let answer = self.send_to_one(&login).await?;
         let told: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match told["accessToken"].as_str() {
@@ -286,7 +286,7 @@ impl Server {
     }
 
     /// Sends anything, and once more where the key or the token had ended.
-    pub(super) async fn send(&self, message: &Message<'_>) -> Result<Answer, String> {
+    pub(super) async fn send(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
         let answer = self.send_to_one(message).await?;
         if matches!(answer.status, 401 | 403) && (self.renew_key() || self.log_in().await?) {
@@ -297,7 +297,7 @@ impl Server {
 
     /// Asks the node that answered last. When it is not well the next one is asked, unless this one may have
     /// changed something.
-    async fn send_to_one(&self, message: &Message<'_>) -> Result<Answer, String> {
+    async fn send_to_one(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
         let patience = if self.addresses.len() > 1 { NODE_PATIENCE } else { PATIENCE };
         let mut tries = self.addresses.len();
         loop {
@@ -324,7 +324,7 @@ impl Server {
         }
     }
 
-    async fn exchange(&self, message: &Message<'_>) -> Result<Answer, String> {
+    async fn exchange(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
         loop {
             let (line, is_kept) = match self.kept().await {
                 Some(line) => (line, true),
@@ -419,13 +419,13 @@ impl Server {
     fn request(
         &self,
         address: &str,
-        message: &Message<'_>,
+        message: &OutgoingRequest<'_>,
     ) -> Result<Request<Full<Bytes>>, String> {
-        let Message { method, path, form, body, headers } = message;
+        let OutgoingRequest { method, path, form, body, headers } = message;
         let authorization = match (&*self.key.lock(), &*self.proof.lock()) {
             (Some(token), _) | (None, Some(Proof::Token(token))) => Some(format!("Bearer {token}")),
             (None, Some(Proof::Secret(secret))) => {
-                let request = signature::Request { method: method.as_str(), path, body };
+                let request = signature::SignedRequest { method: method.as_str(), path, body };
                 Some(signature::sign(secret.as_bytes(), &request)?)
             }
             (None, None) => None,
@@ -462,7 +462,7 @@ mod tests {
             ("ftp://node-1", None),
             ("", None),
         ] {
-            let made = Server::new(server, None).ok();
+            let made = Remote::new(server, None).ok();
             let is_secure = made.as_ref().is_some_and(|made| made.trust.is_some());
             assert_eq!(is_secure, server.starts_with("https"), "{server}");
             let made = made.map(|made| made.addresses.join(" "));

@@ -22,8 +22,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::about::About;
 pub(crate) use self::apply::ApplyTask;
-pub(crate) use self::config::{ConfigTask, Other, Saved, Undo};
-pub(crate) use self::exports::Naming;
+pub(crate) use self::config::{ConfigTask, Other, Saved, UndoTarget};
+pub(crate) use self::exports::DefaultNames;
 pub(crate) use self::namespace::NamespaceTask;
 pub(crate) use self::service::{InstanceChange, ServiceTask};
 
@@ -31,9 +31,9 @@ pub(super) use self::apply::{has, parts};
 pub(super) use self::config::{Live, is_same, publish};
 pub(super) use self::name::{Name, check_content};
 
-use super::client::{Reach, Server};
+use super::client::{Reach, Remote};
 use super::show::complain;
-use super::{FAILED, Shown, UNKNOWN, finish_with, good};
+use super::{FAILED, Printout, UNKNOWN, finish_with, good};
 use crate::text::date::iso8601;
 use crate::text::pairs::encoded;
 
@@ -80,7 +80,7 @@ pub(crate) struct DataTask {
 
 /// A node, and how its answers are to be shown.
 pub(super) struct Desk {
-    pub(super) server: Server,
+    pub(super) server: Remote,
     pub(super) is_json: bool,
     pub(super) namespace: Option<String>,
 }
@@ -93,18 +93,18 @@ impl DataTask {
         finish_with(self.perform(), if is_comparison { UNKNOWN } else { FAILED })
     }
 
-    async fn perform(self) -> Result<Shown, String> {
+    async fn perform(self) -> Result<Printout, String> {
         let Self { reach, is_json, namespace, work } = self;
         // The first line of the content would be taken as the password.
         if reach.username.is_some() && work.reads_input() && !std::io::stdin().is_terminal() {
             let why = "the password comes from standard input: name a file for the content";
             return Err(why.to_owned());
         }
-        let desk = Desk { server: Server::open(&reach)?, is_json, namespace };
+        let desk = Desk { server: Remote::open(&reach)?, is_json, namespace };
         match work {
             Work::Config(task) => task.perform(&desk).await,
             Work::Service(task) => task.perform(&desk).await,
-            Work::Namespace(task) => task.perform(&desk).await.map(Shown::from),
+            Work::Namespace(task) => task.perform(&desk).await.map(Printout::from),
             Work::Apply(task) => task.perform(&desk).await,
         }
     }
@@ -163,7 +163,7 @@ impl Desk {
         counts: impl Fn(&Value) -> bool,
         kind: &str,
         mut show: impl AsyncFnMut() -> Result<String, String>,
-    ) -> Result<Shown, String> {
+    ) -> Result<Printout, String> {
         let mut event = self.get("/quorate/v1/events").await?;
         let mut is_due = true;
         loop {

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::access::{PATH, Password, ask, read_password};
-use super::client::{Reach, Server};
-use super::nacos::{Nacos, PERMISSIONS, ROLES, Row, USERS};
+use super::client::{Reach, Remote};
+use super::nacos::{ColumnValues, Nacos, PERMISSIONS, ROLES, USERS};
 use super::show::complain;
 use super::{good, tables};
 use crate::access::is_hash;
@@ -36,7 +36,7 @@ const LISTS: [(&str, &str); 4] = [
 
 /// Where the users are.
 #[derive(Debug)]
-pub(crate) enum Origin {
+pub(crate) enum UserSource {
     /// A server, and whoever administers it.
     Server { url: String, login: Option<(String, Password)> },
     /// Files of `mysql --batch`.
@@ -48,22 +48,22 @@ pub(crate) enum Origin {
 pub(crate) struct ImportTask {
     pub(crate) reach: Reach,
     pub(crate) is_json: bool,
-    pub(crate) origin: Origin,
+    pub(crate) origin: UserSource,
     pub(crate) replace: bool,
     pub(crate) dry_run: bool,
 }
 
 /// The three tables of a Nacos cluster.
 #[derive(Default)]
-pub(super) struct Tables {
-    pub(super) users: Vec<Row>,
-    pub(super) roles: Vec<Row>,
-    pub(super) permissions: Vec<Row>,
+pub(super) struct AccessTables {
+    pub(super) users: Vec<ColumnValues>,
+    pub(super) roles: Vec<ColumnValues>,
+    pub(super) permissions: Vec<ColumnValues>,
 }
 
 /// What is to be here, and lines for the report about what cannot be.
 #[derive(Default)]
-struct Wanted {
+struct ImportPlan {
     users: Vec<Value>,
     roles: Vec<Value>,
     /// Users whose password everybody knows.
@@ -77,7 +77,7 @@ impl ImportTask {
     pub(super) async fn perform(self) -> Result<String, String> {
         let Self { reach, is_json, origin, replace, dry_run } = self;
         let tables = origin.read(&reach).await?;
-        let report = tables.take_over(&Server::open(&reach)?, replace, dry_run).await?;
+        let report = tables.take_over(&Remote::open(&reach)?, replace, dry_run).await?;
         Ok(if is_json {
             format!("{:#}\n", json!(report))
         } else {
@@ -87,9 +87,9 @@ impl ImportTask {
 }
 
 /// Lines by the list that they are in.
-pub(super) type Report = BTreeMap<&'static str, Vec<Value>>;
+pub(super) type AccessReport = BTreeMap<&'static str, Vec<Value>>;
 
-impl Tables {
+impl AccessTables {
     /// Those of a server.
     ///
     /// # Errors
@@ -108,10 +108,10 @@ impl Tables {
     /// Why not, as a sentence.
     pub(super) async fn take_over(
         &self,
-        server: &Server,
+        server: &Remote,
         replace: bool,
         dry_run: bool,
-    ) -> Result<Report, String> {
+    ) -> Result<AccessReport, String> {
         let hashes = self.users.iter().filter_map(|row| row.get("password"));
         let hashes: BTreeSet<_> = hashes.filter(|hash| is_hash(hash)).cloned().collect();
         if hashes.len() > MANY {
@@ -121,8 +121,8 @@ impl Tables {
             ));
         }
         let weak = weak(hashes);
-        let wanted = Wanted::of(self, |hash| weak.contains(hash));
-        let mut report: Report = LISTS.map(|(key, _)| (key, Vec::new())).into();
+        let wanted = ImportPlan::of(self, |hash| weak.contains(hash));
+        let mut report: AccessReport = LISTS.map(|(key, _)| (key, Vec::new())).into();
         let not_understood = wanted.not_understood.into_iter().map(Value::from);
         report.entry("notUnderstood").or_default().extend(not_understood);
         for (key, all) in [("roles", wanted.roles), ("users", wanted.users)] {
@@ -147,20 +147,20 @@ impl Tables {
     }
 }
 
-impl Origin {
-    async fn read(self, reach: &Reach) -> Result<Tables, String> {
+impl UserSource {
+    async fn read(self, reach: &Reach) -> Result<AccessTables, String> {
         match self {
             Self::Server { url, login } => {
                 let login = credentials(login)?;
                 let login = login.as_ref().map(|(name, password)| (&**name, &**password));
                 let nacos = Nacos::open(&url, reach.ca_file.as_deref(), login, USERS).await?;
-                Tables::of(&nacos).await
+                AccessTables::of(&nacos).await
             }
             Self::Tables { users, roles, permissions } => {
                 let read = |path: Option<PathBuf>, columns: &[&str]| {
                     path.map_or(Ok(Vec::new()), |path| tables::read(&path, columns))
                 };
-                Ok(Tables {
+                Ok(AccessTables {
                     users: read(Some(users), &["username", "password"])?,
                     roles: read(roles, &["username", "role"])?,
                     permissions: read(permissions, &["role", "resource", "action"])?,
@@ -201,11 +201,11 @@ fn weak(hashes: BTreeSet<String>) -> BTreeSet<String> {
     })
 }
 
-impl Wanted {
-    fn of(tables: &Tables, is_weak: impl Fn(&String) -> bool) -> Self {
-        let Tables { users, roles, permissions } = tables;
+impl ImportPlan {
+    fn of(tables: &AccessTables, is_weak: impl Fn(&String) -> bool) -> Self {
+        let AccessTables { users, roles, permissions } = tables;
         let mut wanted = Self::default();
-        let text = |row: &Row, column: &str| row.get(column).cloned().unwrap_or_default();
+        let text = |row: &ColumnValues, column: &str| row.get(column).cloned().unwrap_or_default();
         let mut all: BTreeMap<String, BTreeSet<(String, String)>> = BTreeMap::new();
         let mut of_user: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for row in roles {
@@ -267,7 +267,7 @@ fn of_directory(person: &str, roles: &BTreeSet<String>) -> String {
     format!("user {OF_DIRECTORY}{person}: of a directory: {how}")
 }
 
-pub(super) fn shown(report: &Report, replace: bool, dry_run: bool) -> String {
+pub(super) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> String {
     let mut text = String::new();
     for (key, title) in LISTS {
         let Some(lines) = report.get(key).filter(|lines| !lines.is_empty()) else { continue };

@@ -19,15 +19,15 @@ use serde_json::json;
 
 pub(crate) use self::inventory::Choice;
 
-use self::copy::{Copier, Report};
+use self::copy::{Copier, CopyReport};
 use self::inventory::Inventory;
 use super::access::Password;
-use super::client::{Reach, Server};
+use super::client::{Reach, Remote};
 use super::data::{Desk, Name, PUBLIC};
 use super::import::{self, credentials};
 use super::nacos::{NAMESPACES, Nacos};
 use super::show::{row, table};
-use super::{FAILED, Shown, UNKNOWN, finish_with, tables};
+use super::{FAILED, Printout, UNKNOWN, finish_with, tables};
 use crate::access::rules::RULES_GROUP;
 
 /// Requests that are on their way at one time, to either side.
@@ -38,7 +38,7 @@ const MARKER: &str = "migration.json";
 
 /// Where it is moved from.
 #[derive(Debug)]
-pub(crate) enum Origin {
+pub(crate) enum MigrationSource {
     Server {
         url: String,
         login: Option<(String, Password)>,
@@ -49,7 +49,7 @@ pub(crate) enum Origin {
 
 /// A part of the way.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Step {
+pub(crate) enum MigrationStep {
     Plan,
     Copy,
     /// Both sides are looked at each so often. A side that has lost much is believed only if that is said.
@@ -68,11 +68,11 @@ pub(crate) enum Step {
 pub(crate) struct MigrateTask {
     pub(crate) reach: Reach,
     pub(crate) is_json: bool,
-    pub(crate) origin: Origin,
+    pub(crate) origin: MigrationSource,
     pub(crate) choice: Choice,
     /// What is here and differs is overwritten.
     pub(crate) replaces: bool,
-    pub(crate) step: Step,
+    pub(crate) step: MigrationStep,
 }
 
 /// The name of the marker.
@@ -88,17 +88,17 @@ impl MigrateTask {
     /// Does it, prints what came of it, and makes that an exit code: 0 all is well, 1 not, and 2 where both sides
     /// could not be compared.
     pub(crate) fn run(self) -> ExitCode {
-        let is_comparison = matches!(self.step, Step::Verify);
+        let is_comparison = matches!(self.step, MigrationStep::Verify);
         finish_with(self.perform(), if is_comparison { UNKNOWN } else { FAILED })
     }
 
-    async fn perform(self) -> Result<Shown, String> {
+    async fn perform(self) -> Result<Printout, String> {
         let Self { reach, is_json, origin, choice, replaces, step } = self;
-        let desk = Desk { server: Server::open(&reach)?, is_json, namespace: None };
+        let desk = Desk { server: Remote::open(&reach)?, is_json, namespace: None };
         let here = Nacos::here(desk.server.again());
         let ca_file = reach.ca_file.as_deref();
         let (url, nacos) = match origin {
-            Origin::Server { url, login } => {
+            MigrationSource::Server { url, login } => {
                 let login = credentials(login)?;
                 let login = login.as_ref().map(|(name, password)| (&**name, &**password));
                 let nacos = Nacos::open(&url, ca_file, login, NAMESPACES).await?;
@@ -110,13 +110,16 @@ impl MigrateTask {
                 }
                 (url, nacos)
             }
-            Origin::Tables(paths) => {
+            MigrationSource::Tables(paths) => {
                 let all = Inventory::of_tables(tables::all(&paths)?, &choice);
                 return match step {
-                    Step::Plan | Step::Copy => {
-                        copied(&desk, &here, &all, replaces, matches!(step, Step::Plan)).await
+                    MigrationStep::Plan | MigrationStep::Copy => {
+                        copied(&desk, &here, &all, replaces, matches!(step, MigrationStep::Plan))
+                            .await
                     }
-                    Step::Follow { .. } | Step::Verify | Step::Finish { .. } => {
+                    MigrationStep::Follow { .. }
+                    | MigrationStep::Verify
+                    | MigrationStep::Finish { .. } => {
                         Err("tables are only planned and copied: name a server with --from"
                             .to_owned())
                     }
@@ -124,15 +127,15 @@ impl MigrateTask {
             }
         };
         match step {
-            Step::Plan | Step::Copy => {
+            MigrationStep::Plan | MigrationStep::Copy => {
                 let all = Inventory::of_server(&nacos, &choice).await?;
-                copied(&desk, &here, &all, replaces, matches!(step, Step::Plan)).await
+                copied(&desk, &here, &all, replaces, matches!(step, MigrationStep::Plan)).await
             }
-            Step::Follow { every, trusts_losses } => {
+            MigrationStep::Follow { every, trusts_losses } => {
                 follow::follow(&desk, (&url, nacos), here, &choice, (every, trusts_losses)).await
             }
-            Step::Verify => verify::verify(&desk, &nacos, &here, &choice).await,
-            Step::Finish { is_forced } => {
+            MigrationStep::Verify => verify::verify(&desk, &nacos, &here, &choice).await,
+            MigrationStep::Finish { is_forced } => {
                 verify::finish(&desk, &nacos, &here, &choice, is_forced).await
             }
         }
@@ -145,7 +148,7 @@ async fn copied(
     all: &Inventory,
     replaces: bool,
     is_dry_run: bool,
-) -> Result<Shown, String> {
+) -> Result<Printout, String> {
     let report = Copier { desk, here, replaces, is_dry_run }.copy(all).await?;
     let healthy = report.kinds.iter().all(|(_, tally)| tally.refused.is_empty());
     let text = if desk.is_json {
@@ -156,7 +159,7 @@ async fn copied(
     } else {
         shown(&report, replaces, is_dry_run)
     };
-    Ok(Shown { text, healthy })
+    Ok(Printout { text, healthy })
 }
 
 /// Lines of a list below its title.
@@ -167,7 +170,7 @@ fn listed(text: &mut String, title: &str, lines: &[String]) {
     }
 }
 
-fn shown(report: &Report, replaces: bool, is_dry_run: bool) -> String {
+fn shown(report: &CopyReport, replaces: bool, is_dry_run: bool) -> String {
     let copied = if is_dry_run { "TO COPY" } else { "COPIED" };
     let mut lines = vec![row(["", "THERE", "HERE ALREADY", copied, "DIFFERENT", "REFUSED"])];
     for (kind, it) in &report.kinds {

@@ -12,9 +12,9 @@ use hyper::Method;
 use serde_json::Value;
 
 pub(super) use self::configs::Release;
-pub(super) use self::naming::{Cluster, Instance, Service, is_filled};
+pub(super) use self::naming::{Instance, NacosCluster, NacosService, is_filled};
 
-use super::client::{Answer, FORM, Message, Server};
+use super::client::{Answer, FORM, OutgoingRequest, Remote};
 use super::status;
 use crate::access::NO_TOKEN;
 use crate::text::pairs::encoded;
@@ -23,7 +23,7 @@ use crate::text::pairs::encoded;
 const PAGE_ROWS: usize = 100;
 
 /// What a row says, by the names of its columns. What is null there is not here.
-pub(super) type Row = BTreeMap<String, String>;
+pub(super) type ColumnValues = BTreeMap<String, String>;
 
 /// A list that has pages: its path in v3, and in v1.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +37,7 @@ pub(super) const NAMESPACES: Listing =
 
 /// See the module.
 pub(super) struct Nacos {
-    server: Server,
+    server: Remote,
     /// Below which path its routes are.
     context: String,
     is_v3: bool,
@@ -46,7 +46,7 @@ pub(super) struct Nacos {
 
 impl Nacos {
     /// A node of this cluster.
-    pub(super) fn here(server: Server) -> Self {
+    pub(super) fn here(server: Remote) -> Self {
         Self { server, context: "/nacos".to_owned(), is_v3: true, login: None }
     }
 
@@ -76,7 +76,7 @@ impl Nacos {
         for (context, is_v3) in
             contexts.into_iter().flat_map(|context| [(context, true), (context, false)])
         {
-            let mut server = Server::new(url, ca_file)?;
+            let mut server = Remote::new(url, ca_file)?;
             server.flag = "--from";
             let login = login.map(|(name, password)| (name.to_owned(), password.to_owned()));
             let nacos = Self { server, context: context.to_owned(), is_v3, login };
@@ -111,7 +111,7 @@ impl Nacos {
     }
 
     /// Asks, and logs in anew where the token has ended.
-    async fn send(&self, message: &Message<'_>) -> Result<Answer, String> {
+    async fn send(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
         let answer = self.server.send(message).await?;
         let is_refused = matches!(answer.status, 401 | 403);
         if is_refused && matches!(self.log_in().await?, Some(Answer { status: 200, .. })) {
@@ -122,7 +122,7 @@ impl Nacos {
 
     async fn get(&self, path: &str) -> Result<Answer, String> {
         let (method, body) = (Method::GET, Bytes::new());
-        self.send(&Message { method, path, form: FORM, body, headers: &[] }).await
+        self.send(&OutgoingRequest { method, path, form: FORM, body, headers: &[] }).await
     }
 
     fn path(&self, Listing(v3, v1): Listing, page: usize) -> String {
@@ -134,7 +134,7 @@ impl Nacos {
     ///
     /// # Errors
     /// Why not, as a sentence.
-    pub(super) async fn rows(&self, listing: Listing) -> Result<Vec<Row>, String> {
+    pub(super) async fn rows(&self, listing: Listing) -> Result<Vec<ColumnValues>, String> {
         let Listing(v3, v1) = listing;
         let path = self.at(&format!("{v3}?"), &format!("{v1}?search=accurate&"));
         Ok(self.pages(&path, PAGE_ROWS).await?.iter().map(row).collect())
@@ -185,7 +185,7 @@ impl Nacos {
     }
 
     /// Changes something. `Null` where it is not there.
-    async fn change(&self, message: Message<'_>) -> Result<(), String> {
+    async fn change(&self, message: OutgoingRequest<'_>) -> Result<(), String> {
         let path = plain(message.path).to_owned();
         let answer = self.send(&message).await?;
         let body = String::from_utf8_lossy(&answer.body);
@@ -206,7 +206,7 @@ impl Nacos {
         let pairs: Vec<_> =
             form.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
         let body = pairs.join("&").into();
-        self.change(Message { method, path, form: FORM, body, headers }).await
+        self.change(OutgoingRequest { method, path, form: FORM, body, headers }).await
     }
 }
 
@@ -221,7 +221,7 @@ fn plain(path: &str) -> &str {
     path.split('?').next().unwrap_or_default()
 }
 
-fn row(item: &Value) -> Row {
+fn row(item: &Value) -> ColumnValues {
     let text = |value: &Value| match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),

@@ -6,7 +6,7 @@ mod dump;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::nacos::Row;
+use super::nacos::ColumnValues;
 use crate::config::file::decoded;
 
 /// The tables of Nacos that are read, by columns that no other one has.
@@ -27,7 +27,7 @@ const TABLES: [(&str, &[&str]); 10] = [
 ///
 /// # Errors
 /// Why not, as a sentence.
-pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<Row>>, String> {
+pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues>>, String> {
     let mut files = Vec::new();
     for path in paths {
         let wrong = |error: std::io::Error| format!("{}: {error}", path.display());
@@ -40,7 +40,7 @@ pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<Row>>, Strin
         }
     }
     files.sort();
-    let mut tables: BTreeMap<String, Vec<Row>> = BTreeMap::new();
+    let mut tables: BTreeMap<String, Vec<ColumnValues>> = BTreeMap::new();
     for file in files {
         let shown = file.display();
         let bytes = std::fs::read(&file).map_err(|error| format!("{shown}: {error}"))?;
@@ -56,7 +56,7 @@ pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<Row>>, Strin
     Err("there is no table of Nacos in these files".to_owned())
 }
 
-fn read_any(text: &str) -> Result<BTreeMap<String, Vec<Row>>, String> {
+fn read_any(text: &str) -> Result<BTreeMap<String, Vec<ColumnValues>>, String> {
     let begins = |line: &str, word: &str| {
         line.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word))
     };
@@ -78,14 +78,14 @@ fn read_any(text: &str) -> Result<BTreeMap<String, Vec<Row>>, String> {
 ///
 /// # Errors
 /// Why not, as a sentence.
-pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<Row>, String> {
+pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<ColumnValues>, String> {
     let shown = path.display();
     let bytes = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
     let text = decoded(bytes).map_err(|place| format!("{shown}{place} is not UTF-8"))?;
     parsed(&text, columns).map_err(|why| format!("{shown} {why}"))
 }
 
-fn parsed(text: &str, columns: &[&str]) -> Result<Vec<Row>, String> {
+fn parsed(text: &str, columns: &[&str]) -> Result<Vec<ColumnValues>, String> {
     let mut lines = text.lines().filter(|line| !line.is_empty());
     // An empty table has no line at all.
     let Some(head) = lines.next() else { return Ok(Vec::new()) };

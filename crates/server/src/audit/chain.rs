@@ -21,7 +21,7 @@ pub(crate) struct Link {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Line<R> {
+struct ChainLine<R> {
     after: String,
     number: u64,
     #[serde(flatten)]
@@ -31,7 +31,7 @@ struct Line<R> {
 /// A line of a chain, without its end, and where the chain has come to with it.
 pub(crate) fn append(at: &Link, record: &Record) -> (String, Link) {
     let number = at.number + 1;
-    let line = Line { after: at.chain.clone(), number, record };
+    let line = ChainLine { after: at.chain.clone(), number, record };
     // Texts and numbers: JSON has a form for them all.
     let body = serde_json::to_string(&line).unwrap_or_default();
     let chain = hex(digest(&SHA256, body.as_bytes()).as_ref());
@@ -53,7 +53,7 @@ pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link)
     if hex(digest(&SHA256, body.as_bytes()).as_ref()) != chain {
         return Err(CHANGED);
     }
-    let Line { after, number, record } = serde_json::from_str(&body).map_err(|_| CHANGED)?;
+    let ChainLine { after, number, record } = serde_json::from_str(&body).map_err(|_| CHANGED)?;
     match before {
         Some(before) if before.number + 1 != number || before.chain != after => {
             Err("does not follow the one before it: some were taken out or written anew")
@@ -64,7 +64,7 @@ pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link)
 
 /// What was found by following a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Checked {
+pub(crate) struct ChainCheck {
     pub(crate) records: u64,
     /// The first break, with its place.
     pub(crate) fault: Option<String>,
@@ -72,12 +72,12 @@ pub(crate) struct Checked {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::{Actor, Event};
+    use super::super::{Actor, AuditEvent};
     use super::*;
 
     pub(in super::super) fn record(time_ms: u64, user: &str) -> Record {
         let actor = Actor { user: user.to_owned(), ..Actor::default() };
-        let event = Event { actor, action: "login".to_owned(), ..Event::default() };
+        let event = AuditEvent { actor, action: "login".to_owned(), ..AuditEvent::default() };
         Record { time_ms, node: "1".to_owned(), event, count: 1 }
     }
 

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use super::chain::{self, Checked, Link};
-use super::{Record, Wanted};
+use super::chain::{self, ChainCheck, Link};
+use super::{AuditFilter, Record};
 
 const END: &str = ".jsonl";
 
@@ -60,7 +60,7 @@ fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
 /// A file cannot be read.
 pub(crate) fn newest(
     directory: &Path,
-    wanted: &Wanted,
+    wanted: &AuditFilter,
     most: usize,
 ) -> io::Result<(VecDeque<Record>, bool)> {
     let (mut found, mut is_cut) = (VecDeque::new(), false);
@@ -91,9 +91,9 @@ pub(crate) fn newest(
 ///
 /// # Errors
 /// A file cannot be read.
-pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<Checked> {
+pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<ChainCheck> {
     let (mut before, mut records): (Option<Link>, u64) = (None, 0);
-    let broken = |records, fault| Ok(Checked { records, fault: Some(fault) });
+    let broken = |records, fault| Ok(ChainCheck { records, fault: Some(fault) });
     let files = list_if_there(directory)?;
     let newest = files.last().map_or(0, |(number, _)| *number);
     for (begins, path) in files {
@@ -126,5 +126,5 @@ pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<C
             format!("records {} to {} are missing at the end", last + 1, missing.number),
         );
     }
-    Ok(Checked { records, fault: None })
+    Ok(ChainCheck { records, fault: None })
 }

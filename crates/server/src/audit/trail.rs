@@ -6,7 +6,7 @@ use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
 use quorate_core::store::State;
 
 use super::Record;
-use super::chain::{self, Checked, Link};
+use super::chain::{self, ChainCheck, Link};
 
 /// Most records; the oldest goes with the newest.
 const MOST: u64 = 50_000;
@@ -69,7 +69,7 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = Record> {
 }
 
 /// Follows the chain.
-pub(crate) fn check(state: &State) -> Checked {
+pub(crate) fn check(state: &State) -> ChainCheck {
     let (mut before, mut records) = (None, 0);
     for (key, cell) in state.cells_under(Table::Audit, RECORDS) {
         let line = String::from_utf8_lossy(&cell.value);
@@ -77,11 +77,11 @@ pub(crate) fn check(state: &State) -> Checked {
             Ok((_, link)) => (before, records) = (Some(link), records + 1),
             Err(why) => {
                 let number = key.name.trim_start_matches(RECORDS).trim_start_matches('0');
-                return Checked { records, fault: Some(format!("change {number} {why}")) };
+                return ChainCheck { records, fault: Some(format!("change {number} {why}")) };
             }
         }
     }
     let is_whole = before == link(state, &head());
     let fault = (!is_whole).then(|| "the last changes are missing".to_owned());
-    Checked { records, fault }
+    ChainCheck { records, fault }
 }

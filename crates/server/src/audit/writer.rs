@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{mpsc, oneshot};
 
 use super::chain::{self, Link};
-use super::{Actor, Bounds, Event, Outcome, Record, files};
+use super::{Actor, AuditEvent, Bounds, Outcome, Record, files};
 use crate::clock;
 
 /// Different events of a minute that are told apart.
@@ -22,9 +22,9 @@ const TAIL_BYTES: u64 = 64 * 1024;
 
 /// What the thread is told.
 #[derive(Debug)]
-pub(super) enum Message {
+pub(super) enum WriterTask {
     /// Something was done at this time, in milliseconds since 1970.
-    Event(u64, Event),
+    Event(u64, AuditEvent),
     /// Answers when all before is durable.
     Sync(oneshot::Sender<Option<Link>>),
     Minute,
@@ -36,7 +36,7 @@ pub(super) struct Writer {
     node: String,
     lost: Counter,
     /// Events of this minute, and how many equal ones have come since the last record of them.
-    seen: HashMap<Event, u64>,
+    seen: HashMap<AuditEvent, u64>,
     /// How many of them were refused.
     refused: usize,
     is_failing: bool,
@@ -48,16 +48,16 @@ impl Writer {
         Self { log, node, lost, seen: HashMap::new(), refused: 0, is_failing: false }
     }
 
-    pub(super) fn run(mut self, mut inbox: mpsc::Receiver<Message>) {
+    pub(super) fn run(mut self, mut inbox: mpsc::Receiver<WriterTask>) {
         while let Some(message) = inbox.blocking_recv() {
             match message {
-                Message::Event(time_ms, event) => self.note(time_ms, event),
-                Message::Sync(answer) => {
+                WriterTask::Event(time_ms, event) => self.note(time_ms, event),
+                WriterTask::Sync(answer) => {
                     self.repeat();
                     // Who does not wait any more needs no answer.
                     drop(answer.send(self.log.sync().ok()));
                 }
-                Message::Minute => {
+                WriterTask::Minute => {
                     self.repeat();
                     (self.seen, self.refused) = Default::default();
                 }
@@ -66,13 +66,14 @@ impl Writer {
         self.repeat();
     }
 
-    fn note(&mut self, time_ms: u64, mut event: Event) {
+    fn note(&mut self, time_ms: u64, mut event: AuditEvent) {
         let is_refused = matches!(event.outcome, Outcome::Refused | Outcome::Observed);
         let has_room =
             self.seen.len() < DIFFERENT && (!is_refused || self.refused < DIFFERENT_REFUSED);
         if !has_room && !self.seen.contains_key(&event) {
             // Somebody makes them up: they are counted together.
-            event = Event { actor: Actor::default(), resource: "(others)".to_owned(), ..event };
+            event =
+                AuditEvent { actor: Actor::default(), resource: "(others)".to_owned(), ..event };
         }
         if let Some(more) = self.seen.get_mut(&event) {
             *more += 1;
@@ -209,12 +210,12 @@ fn tail(file: &mut File) -> io::Result<(u64, Option<String>)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::chain::Checked;
+    use super::super::chain::ChainCheck;
     use super::super::chain::tests::record;
-    use super::super::{Wanted, files};
+    use super::super::{AuditFilter, files};
     use super::*;
 
-    const ALL: Wanted = Wanted { since_ms: 0, user: None, is_refused: false };
+    const ALL: AuditFilter = AuditFilter { since_ms: 0, user: None, is_refused: false };
 
     fn log(directory: &Path, files: usize, bytes: u64) -> Log {
         let (directory, bounds) = (directory.to_owned(), Bounds { files, bytes });
@@ -239,7 +240,7 @@ mod tests {
         assert_eq!(users(&at), ["a"]);
         log(&at, 2, 1 << 20).append(&record(2, "b")).unwrap();
         assert_eq!(users(&at), ["a", "b"]);
-        assert_eq!(files::check(&at, None).unwrap(), Checked { records: 2, fault: None });
+        assert_eq!(files::check(&at, None).unwrap(), ChainCheck { records: 2, fault: None });
     }
 
     #[test]
@@ -326,7 +327,7 @@ mod tests {
         let before = found.len();
         for number in 0..2 * DIFFERENT_REFUSED {
             let event = record(0, &number.to_string()).event;
-            writer.note(7, Event { outcome: Outcome::Refused, ..event });
+            writer.note(7, AuditEvent { outcome: Outcome::Refused, ..event });
         }
         let (found, _) = files::newest(home.path(), &ALL, usize::MAX).unwrap();
         assert_eq!(found.len() - before, DIFFERENT_REFUSED + 1);

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::arguments::switch;
 use super::cluster::{reach, server_flags};
-use crate::administer::access::{AccessTask, Password, Shown};
+use crate::administer::access::{AccessListing, AccessTask, Password};
 use crate::config::duration;
 use crate::text::pairs::encoded;
 
@@ -293,12 +293,12 @@ pub(super) fn task(
         }
         (group, name) => {
             let shown = match (group, name) {
-                ("user", _) => Shown::Users,
-                ("role", _) => Shown::Roles,
-                ("token", _) => Shown::Tokens,
-                ("issuer", _) => Shown::Issuers,
-                (_, "refusals") => Shown::Refusals,
-                _ => Shown::Status,
+                ("user", _) => AccessListing::Users,
+                ("role", _) => AccessListing::Roles,
+                ("token", _) => AccessListing::Tokens,
+                ("issuer", _) => AccessListing::Issuers,
+                (_, "refusals") => AccessListing::Refusals,
+                _ => AccessListing::Status,
             };
             return AccessTask::Show { reach, is_json, shown };
         }

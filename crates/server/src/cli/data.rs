@@ -7,8 +7,8 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use super::arguments::{option, switch};
 use super::cluster::{reach, server_flags};
 use crate::administer::data::{
-    About, ApplyTask, ConfigTask, DataTask, InstanceChange, NamespaceTask, Naming, Other, Saved,
-    ServiceTask, Undo, Work,
+    About, ApplyTask, ConfigTask, DataTask, DefaultNames, InstanceChange, NamespaceTask, Other,
+    Saved, ServiceTask, UndoTarget, Work,
 };
 use crate::text::pairs::encoded;
 
@@ -373,9 +373,9 @@ fn config_task(verb: &str, flags: &ArgMatches) -> ConfigTask {
         },
         "rollback" => {
             let undo = match (number("id"), number("revision")) {
-                (Some(id), _) => Undo::Record(id),
-                (None, Some(revision)) => Undo::Revision(revision),
-                (None, None) => Undo::Last(name()),
+                (Some(id), _) => UndoTarget::Record(id),
+                (None, Some(revision)) => UndoTarget::Revision(revision),
+                (None, None) => UndoTarget::Last(name()),
             };
             ConfigTask::RollBack { undo, is_forced: flags.get_flag("force") }
         }
@@ -385,7 +385,10 @@ fn config_task(verb: &str, flags: &ArgMatches) -> ConfigTask {
         "import" => ConfigTask::Import(ApplyTask {
             folder: path(flags, "folder").unwrap_or_default(),
             encoding: given(flags, "encoding"),
-            naming: Some(Naming { prefix: text(flags, "prefix"), group: given(flags, "group") }),
+            naming: Some(DefaultNames {
+                prefix: text(flags, "prefix"),
+                group: given(flags, "group"),
+            }),
             replaces: flags.get_flag("overwrite"),
             prunes: false,
             is_whole: false,

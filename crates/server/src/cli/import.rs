@@ -5,7 +5,7 @@ use clap::{ArgGroup, ArgMatches, Command};
 use super::arguments::{login, option, other_cluster, switch};
 use super::cluster::{reach, server_flags};
 use crate::administer::access::AccessTask;
-use crate::administer::import::{ImportTask, Origin};
+use crate::administer::import::{ImportTask, UserSource};
 
 pub(super) fn command() -> Command {
     let import = Command::new("import")
@@ -37,12 +37,12 @@ pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<Stri
     let flags = flags.subcommand().map_or(flags, |(_, flags)| flags);
     let text = |key: &str| flags.get_one::<String>(key).cloned();
     let origin = match text("users") {
-        Some(users) => Origin::Tables {
+        Some(users) => UserSource::Tables {
             users: users.into(),
             roles: text("roles").map(Into::into),
             permissions: text("permissions").map(Into::into),
         },
-        None => Origin::Server { url: text("from").unwrap_or_default(), login: login(flags) },
+        None => UserSource::Server { url: text("from").unwrap_or_default(), login: login(flags) },
     };
     let (replace, dry_run) = (flags.get_flag("replace"), flags.get_flag("dry_run"));
     AccessTask::Import(ImportTask { reach, is_json, origin, replace, dry_run })

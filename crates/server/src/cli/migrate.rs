@@ -6,7 +6,7 @@ use clap::{ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 
 use super::arguments::{login, option, other_cluster, switch};
 use super::cluster::{reach, server_flags};
-use crate::administer::migrate::{Choice, MigrateTask, Origin, Step};
+use crate::administer::migrate::{Choice, MigrateTask, MigrationSource, MigrationStep};
 
 /// One of the steps: all of them say where from.
 fn step(name: &'static str, about: &'static str, may_be_tables: bool) -> Command {
@@ -89,19 +89,19 @@ pub(super) fn task(
     };
     let given = |key: &str| flags.try_get_one::<bool>(key).ok().flatten() == Some(&true);
     let origin = match flags.get_one::<String>("from").cloned() {
-        Some(url) => Origin::Server { url, login: login(flags) },
-        None => Origin::Tables(many("tables").into_iter().map(Into::into).collect()),
+        Some(url) => MigrationSource::Server { url, login: login(flags) },
+        None => MigrationSource::Tables(many("tables").into_iter().map(Into::into).collect()),
     };
     let versions = flags.try_get_one("history").ok().flatten().copied().unwrap_or_default();
     let step = match verb {
-        "copy" => Step::Copy,
-        "follow" => Step::Follow {
+        "copy" => MigrationStep::Copy,
+        "follow" => MigrationStep::Follow {
             every: flags.get_one("every").copied().unwrap_or(Duration::from_secs(3)),
             trusts_losses: given("trust_losses"),
         },
-        "verify" => Step::Verify,
-        "finish" => Step::Finish { is_forced: given("force") },
-        _ => Step::Plan,
+        "verify" => MigrationStep::Verify,
+        "finish" => MigrationStep::Finish { is_forced: given("force") },
+        _ => MigrationStep::Plan,
     };
     MigrateTask {
         reach,

@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 /// What a file gave.
 #[derive(Debug, Default)]
-pub(super) struct Written {
+pub(super) struct FileSettings {
     /// Keys and values of all lines that can be read.
     pub(super) table: Table,
     /// What is wrong with the others, a line each.
@@ -40,9 +40,9 @@ impl Unread {
 }
 
 /// Reads a file. Mistakes call it by its path.
-pub(super) fn read(path: &Path) -> Written {
+pub(super) fn read(path: &Path) -> FileSettings {
     let shown = path.display();
-    let refused = |mistake| Written { mistakes: vec![mistake], ..Written::default() };
+    let refused = |mistake| FileSettings { mistakes: vec![mistake], ..FileSettings::default() };
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
         Err(error) => return refused(format!("--config: {shown} is not readable: {error}")),
@@ -81,7 +81,7 @@ pub(crate) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
 }
 
 /// All wrong lines are told, and the others are read without them.
-fn parsed(text: &str, shown: &str) -> Written {
+fn parsed(text: &str, shown: &str) -> FileSettings {
     let (_, errors) = DeTable::parse_recoverable(text);
     let mut wrong = BTreeMap::new();
     let mut mistakes = Vec::new();
@@ -101,9 +101,9 @@ fn parsed(text: &str, shown: &str) -> Written {
     match rest.join("\n").parse() {
         Ok(table) => {
             let keys = wrong.into_values().flatten().collect();
-            Written { table, mistakes, unread: Unread::Keys(keys) }
+            FileSettings { table, mistakes, unread: Unread::Keys(keys) }
         }
-        Err(_) => Written { mistakes, ..Written::default() },
+        Err(_) => FileSettings { mistakes, ..FileSettings::default() },
     }
 }
 
@@ -147,7 +147,7 @@ fn advice(line: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn saved(bytes: &[u8]) -> Written {
+    fn saved(bytes: &[u8]) -> FileSettings {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
         let mut written = read(file.path());

@@ -4,9 +4,9 @@ use super::settings::name_of;
 
 /// The names of all settings that somebody wrote.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Names(Vec<(&'static str, String)>);
+pub(crate) struct SettingNames(Vec<(&'static str, String)>);
 
-impl Names {
+impl SettingNames {
     pub(super) fn add(&mut self, key: &'static str, name: String) {
         self.0.push((key, name));
     }

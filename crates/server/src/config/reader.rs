@@ -10,7 +10,7 @@ use quorate_core::kind::history;
 use quorate_raft::trim::HistoryBounds;
 
 use super::endpoint::Endpoint;
-use super::names::Names;
+use super::names::SettingNames;
 use super::settings::Settings;
 use super::{ClusterSecret, JoinOnly, quantity};
 use crate::tls::Tls;
@@ -25,14 +25,14 @@ pub(super) struct Reader {
     /// a rule about a value that nobody meant would only mislead.
     pub(super) wrong: BTreeSet<&'static str>,
     /// Of the keys that were given.
-    pub(super) names: Names,
+    pub(super) names: SettingNames,
 }
 
 impl Reader {
     pub(super) fn new(mut settings: Settings) -> Self {
         let mistakes = settings.take_mistakes();
         let wrong = settings.unread().collect();
-        Self { settings, mistakes, wrong, names: Names::default() }
+        Self { settings, mistakes, wrong, names: SettingNames::default() }
     }
 
     pub(super) fn value<T>(

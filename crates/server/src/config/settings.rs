@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::file::{self, Unread, Written};
+use super::file::{self, FileSettings, Unread};
 
 /// One setting, under its three names.
 #[derive(Debug)]
@@ -364,7 +364,7 @@ impl Settings {
 
     fn read_file(&mut self, path: &Path) {
         let shown = path.display();
-        let Written { table, mistakes, unread } = file::read(path);
+        let FileSettings { table, mistakes, unread } = file::read(path);
         self.mistakes.extend(mistakes);
         self.unread = Some(unread);
         for (key, value) in table {

@@ -23,7 +23,7 @@ const DATAGRAM_BYTES: u16 = 1232;
 
 /// How a question came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Over {
+pub(super) enum Transport {
     /// The answer has as many bytes as the client takes; if more are needed, it says so (TC).
     Udp,
     /// All that a length of two bytes can tell.
@@ -35,7 +35,7 @@ pub(super) fn answer(
     asker: (&App, &Caller),
     names: &Names,
     question: &[u8],
-    over: Over,
+    over: Transport,
 ) -> Option<Result<Vec<u8>, Old>> {
     let header = Header::read(&mut BinDecoder::new(question)).ok()?.metadata;
     if header.message_type != MessageType::Query {
@@ -65,9 +65,9 @@ pub(super) fn answer(
         }
     };
     let most = match (over, &read) {
-        (Over::Tcp, _) => u16::MAX,
-        (Over::Udp, Ok(question)) => question.max_payload().min(DATAGRAM_BYTES),
-        (Over::Udp, Err(_)) => 512,
+        (Transport::Tcp, _) => u16::MAX,
+        (Transport::Udp, Ok(question)) => question.max_payload().min(DATAGRAM_BYTES),
+        (Transport::Udp, Err(_)) => 512,
     };
     let mut bytes = Vec::with_capacity(512);
     let mut encoder = BinEncoder::new(&mut bytes);

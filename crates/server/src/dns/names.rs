@@ -57,7 +57,7 @@ pub(super) enum Meaning {
 
 /// Services by their names in lower case, and the names above them.
 #[derive(Debug, Default)]
-struct Known {
+struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
     read: Option<Instant>,
 }
@@ -69,7 +69,7 @@ pub(super) struct Old;
 /// The names that are known.
 #[derive(Debug)]
 pub(super) struct Names {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<NameIndex>>,
     /// They are read once for all who wait for it.
     turn: Arc<Semaphore>,
 }
@@ -90,7 +90,7 @@ impl Names {
             }
             let names = read(is_waited.during(services::known(&app.node, None)));
             if is_waited.holds() {
-                let renewed = Known { names, read: Some(Instant::now()) };
+                let renewed = NameIndex { names, read: Some(Instant::now()) };
                 // Freed without the lock.
                 let _before = std::mem::replace(&mut *known.lock(), renewed);
             }

@@ -33,7 +33,7 @@ const MAX_KNOWN: usize = 10_000;
 
 /// How one part of a key is matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Part {
+enum PartMatcher {
     All,
     Exact(Box<str>),
     Starts(Box<str>),
@@ -43,7 +43,7 @@ enum Part {
     Never,
 }
 
-impl Part {
+impl PartMatcher {
     fn parse(text: &str) -> Self {
         if text == "*" {
             return Self::All;
@@ -81,13 +81,13 @@ impl Part {
 
 /// `namespace>>group>>name`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Pattern {
+struct WatchPattern {
     namespace: NamespaceId,
-    group: Part,
-    name: Part,
+    group: PartMatcher,
+    name: PartMatcher,
 }
 
-impl Pattern {
+impl WatchPattern {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(">>");
         let (namespace, group, name) = (parts.next()?.trim(), parts.next()?, parts.next()?);
@@ -95,7 +95,7 @@ impl Pattern {
             return None;
         }
         let namespace = NamespaceId::parse_or_public(namespace).ok()?;
-        Some(Self { namespace, group: Part::parse(group), name: Part::parse(name) })
+        Some(Self { namespace, group: PartMatcher::parse(group), name: PartMatcher::parse(name) })
     }
 
     fn matches(&self, topic: &Topic) -> bool {
@@ -160,7 +160,7 @@ impl<'a> Feed<'a> {
 
 #[derive(Debug)]
 struct Watching {
-    pattern: Pattern,
+    pattern: WatchPattern,
     /// By the ids of their connections.
     watchers: BTreeMap<String, Arc<Connection>>,
 }
@@ -174,7 +174,7 @@ impl Patterns {
     fn enter(
         &self,
         watched: &Watched,
-        pattern: &Pattern,
+        pattern: &WatchPattern,
         connection: &Arc<Connection>,
         feed: &Feed<'_>,
     ) -> bool {
@@ -208,7 +208,11 @@ impl Patterns {
     }
 
     /// Tells watchers what was written. The patterns that are to be compared anew come back.
-    fn written(&self, module: Module, topics: Option<&BTreeSet<Topic>>) -> Vec<(Watched, Pattern)> {
+    fn written(
+        &self,
+        module: Module,
+        topics: Option<&BTreeSet<Topic>>,
+    ) -> Vec<(Watched, WatchPattern)> {
         let mut anew = Vec::new();
         for (watched, watching) in &*self.0.lock() {
             if watched.0 != module {
@@ -235,7 +239,7 @@ impl Patterns {
 
     /// Tells watchers of a pattern what matches it now. Blocks: all names of a namespace are looked at, once
     /// for those who see everything and once for each of the others.
-    fn compare(&self, node: &Node, watched: &Watched, pattern: &Pattern) {
+    fn compare(&self, node: &Node, watched: &Watched, pattern: &WatchPattern) {
         let watchers: Vec<_> = match self.0.lock().get(watched) {
             Some(watching) => watching.watchers.values().cloned().collect(),
             None => return,
@@ -287,8 +291,8 @@ pub(super) async fn watch(
     // The client for Java writes "any service of a group" so.
     let any_service = watched.1.strip_suffix(">>.*").filter(|_| module == Module::Naming);
     let pattern = match any_service {
-        Some(group) => Pattern::parse(&format!("{group}>>*")),
-        None => Pattern::parse(&watched.1),
+        Some(group) => WatchPattern::parse(&format!("{group}>>*")),
+        None => WatchPattern::parse(&watched.1),
     };
     let outcome = match (pattern, kind.as_str()) {
         (None, _) => Err(Refusal::new(400, format!("invalid groupKeyPattern : {}", watched.1))),
@@ -326,7 +330,7 @@ async fn begin(
     server: &Server,
     connection: &Arc<Connection>,
     watched: Watched,
-    pattern: Pattern,
+    pattern: WatchPattern,
     (known, is_first): (BTreeSet<Topic>, bool),
 ) -> Result<(), Refusal> {
     let (node, module) = (server.app.node.clone(), watched.0);
@@ -387,11 +391,11 @@ mod tests {
             ("public>>G>>**d", "G", "d", false),
             ("public>>G>>", "G", "d", false),
         ] {
-            let read = Pattern::parse(pattern).unwrap();
+            let read = WatchPattern::parse(pattern).unwrap();
             assert_eq!(read.matches(&key("public", group, data_id)), want, "{pattern}");
         }
         for wrong in ["", "public", "public>>G", "public>>G>>d>>e", "a b>>G>>d"] {
-            assert_eq!(Pattern::parse(wrong), None, "{wrong}");
+            assert_eq!(WatchPattern::parse(wrong), None, "{wrong}");
         }
     }
 }

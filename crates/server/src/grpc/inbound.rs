@@ -8,7 +8,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::read::GzDecoder;
 use prost::Message as _;
 
-use super::status::{Code, Status};
+use super::status::{GrpcCode, Status};
 use super::wire::Payload;
 use crate::budget::{Budget, Share};
 
@@ -38,7 +38,7 @@ impl Inbound {
             "gzip" => true,
             other => {
                 let message = format!("Content is compressed with `{other}` which isn't supported");
-                return Err(Status::new(Code::Unimplemented, message));
+                return Err(Status::new(GrpcCode::Unimplemented, message));
             }
         };
         Ok(Self { has_gzip, ..Self::default() })
@@ -87,9 +87,14 @@ impl Inbound {
                 }
                 message
             }
-            _ => return Err(Status::new(Code::Internal, "a message is compressed as none may be")),
+            _ => {
+                return Err(Status::new(
+                    GrpcCode::Internal,
+                    "a message is compressed as none may be",
+                ));
+            }
         };
-        let malformed = |error| Status::new(Code::Internal, format!("no payload: {error}"));
+        let malformed = |error| Status::new(GrpcCode::Internal, format!("no payload: {error}"));
         let mut payload = Payload::decode(message).map_err(malformed)?;
         // The others are read by nobody, and as a map they are many times as large.
         if let Some(metadata) = &mut payload.metadata {
@@ -111,14 +116,14 @@ impl Inbound {
 }
 
 fn crowded() -> Status {
-    Status::new(Code::ResourceExhausted, "too many request bytes in flight, try again later")
+    Status::new(GrpcCode::ResourceExhausted, "too many request bytes in flight, try again later")
 }
 
 fn too_long(length: usize) -> Status {
     let message = format!(
         "Error, decoded message length too large: found {length} bytes, the limit is: {MAX_MESSAGE} bytes"
     );
-    Status::new(Code::ResourceExhausted, message)
+    Status::new(GrpcCode::ResourceExhausted, message)
 }
 
 fn unpack(packed: &[u8]) -> Result<Bytes, Status> {
@@ -127,7 +132,7 @@ fn unpack(packed: &[u8]) -> Result<Bytes, Status> {
     match GzDecoder::new(packed).take(limit + 1).read_to_end(&mut message) {
         Ok(length) if length > MAX_MESSAGE => Err(too_long(length)),
         Ok(_) => Ok(message.into()),
-        Err(error) => Err(Status::new(Code::Internal, format!("not gzip: {error}"))),
+        Err(error) => Err(Status::new(GrpcCode::Internal, format!("not gzip: {error}"))),
     }
 }
 
@@ -180,19 +185,23 @@ mod tests {
         inbound.push(&message, &budget).unwrap();
         assert_eq!(kinds(&mut inbound, &budget), ["A", "A"], "each as it says");
         inbound.push(&packed(&vec![0; MAX_MESSAGE + 1]), &budget).unwrap();
-        assert_eq!(inbound.next(&budget).unwrap_err().code, Code::ResourceExhausted);
+        assert_eq!(inbound.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
         let mut inbound = Inbound::new("").unwrap();
         inbound.push(&packed(&message[5..]), &budget).unwrap();
-        assert_eq!(inbound.next(&budget).unwrap_err().code, Code::Internal, "none was announced");
-        assert_eq!(Inbound::new("br").unwrap_err().code, Code::Unimplemented);
+        assert_eq!(
+            inbound.next(&budget).unwrap_err().code,
+            GrpcCode::Internal,
+            "none was announced"
+        );
+        assert_eq!(Inbound::new("br").unwrap_err().code, GrpcCode::Unimplemented);
     }
 
     #[test]
     fn what_is_too_much_is_refused() {
         let (budget, mut inbound) = (budget(), Inbound::new("").unwrap());
         let refused = inbound.push(&vec![0; (1 << 20) + 1], &budget).unwrap_err();
-        assert_eq!(refused.code, Code::ResourceExhausted);
+        assert_eq!(refused.code, GrpcCode::ResourceExhausted);
         inbound.push(&[0, 0x7f, 0, 0, 0], &budget).unwrap();
-        assert_eq!(inbound.next(&budget).unwrap_err().code, Code::ResourceExhausted);
+        assert_eq!(inbound.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
     }
 }

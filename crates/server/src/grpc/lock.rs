@@ -16,8 +16,8 @@ use super::unary::{Answered, Asker};
 use super::wire::{Object, Refusal};
 use crate::access::{Allowed, Write};
 use crate::failure::Failure;
-use crate::operations::lock::owned::{self, Kind};
-use crate::operations::lock::{self, LONGEST, Name, Owner};
+use crate::operations::lock::owned::{self, LockKind};
+use crate::operations::lock::{self, LONGEST, LockName, Owner};
 use crate::text::fields::{Fields, Unreadable};
 
 /// The kind without an owner.
@@ -73,11 +73,11 @@ pub(super) async fn operate(asker: Asker<'_>, fields: &Fields) -> Result<Answere
         let (Some(key), Some(kind)) = (key, kind) else {
             return Err(refused("lockType or lockKey is null."));
         };
-        let owned = Kind::parse(&kind);
+        let owned = LockKind::parse(&kind);
         if owned.is_none() && kind != PLAIN {
             return Err(refused(format!("lockType: {kind} is not exist.")));
         }
-        let name = Name::parse(&key).ok_or_else(|| refused("lockKey is illegal."))?;
+        let name = LockName::parse(&key).ok_or_else(|| refused("lockKey is illegal."))?;
         let name = caller.may(name)?;
         if let Some(kind) = owned {
             let owner = owner.as_deref().and_then(Owner::parse);
@@ -110,7 +110,7 @@ pub(super) async fn operate(asker: Asker<'_>, fields: &Fields) -> Result<Answere
 async fn acquire(
     server: &Server,
     connection: &Connection,
-    name: &Allowed<Write, Name>,
+    name: &Allowed<Write, LockName>,
     time: Option<String>,
 ) -> Result<bool, Refusal> {
     let owner = Owner::parse(&connection.id).ok_or_else(|| refused("tryLock error."))?;
@@ -135,8 +135,8 @@ fn read_time(time: Option<String>) -> Result<Duration, Refusal> {
 struct Asked<'a> {
     server: &'a Server,
     connection: &'a Arc<Connection>,
-    name: &'a Allowed<Write, Name>,
-    kind: Kind,
+    name: &'a Allowed<Write, LockName>,
+    kind: LockKind,
     owner: &'a Owner,
 }
 

@@ -18,10 +18,10 @@ use super::stream::short;
 use super::unary::{Answered, Asker};
 use super::wire::{Object, Refusal};
 use crate::access::{Allowed, Caller, Read, Write};
-use crate::naming::info::Form;
+use crate::naming::info::InfoForm;
 use crate::naming::subscribe::{Listener, Subscriber};
 use crate::operations::naming::instances::LastOverlays;
-use crate::operations::naming::{Unfit, instances, services};
+use crate::operations::naming::{NamingError, instances, services};
 use crate::parameters::naming as check;
 use crate::text::fields::{Fields, Unreadable};
 
@@ -119,11 +119,11 @@ fn thrown(message: impl Into<String>) -> Refusal {
     Refusal { result: 400, error: 400, message: message.into() }
 }
 
-impl From<Unfit> for Refusal {
-    fn from(unfit: Unfit) -> Self {
+impl From<NamingError> for Refusal {
+    fn from(unfit: NamingError) -> Self {
         match unfit {
-            Unfit::Refused { text, .. } => thrown(text),
-            Unfit::Failed(failure) => {
+            NamingError::Refused { text, .. } => thrown(text),
+            NamingError::Failed(failure) => {
                 Self::new(500, failure.text().unwrap_or_else(|| failure.to_string()))
             }
         }
@@ -328,7 +328,7 @@ pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
             None => Err(Refusal::new(301, "Connection is unregistered.")),
             Some(false) => Err(Refusal::new(503, "too many subscriptions")),
             // Looked up after it is entered: no change falls between.
-            Some(true) => Ok(naming.info(&key, Form::Grpc, &filter)),
+            Some(true) => Ok(naming.info(&key, InfoForm::Grpc, &filter)),
         }
     };
     Ok(match done() {
@@ -365,7 +365,7 @@ pub(super) async fn query(asker: Asker<'_>, fields: &Fields) -> Reading {
     Ok(match found {
         Ok(key) => {
             let filter = Filter { clusters: clusters.into(), healthy_only };
-            let info = server.app.naming.info(&key, Form::Grpc, &filter);
+            let info = server.app.naming.info(&key, InfoForm::Grpc, &filter);
             answered(Ok(()), |object| object.shared("serviceInfo", &info))
         }
         Err(refusal) => answered(Err(refusal), |object| object),

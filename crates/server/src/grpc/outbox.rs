@@ -55,13 +55,13 @@ struct Notice {
     tries: u32,
     /// How often this change was acknowledged.
     told: u32,
-    stage: Stage,
+    stage: PushStage,
     /// Of a push that was not acknowledged in time: it may be still.
     late: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum PushStage {
     Queued,
     /// `again`: the key changed meanwhile. `acted`: the client did what it does when it hears.
     Sent {
@@ -93,7 +93,7 @@ pub(super) type Watched = (Module, Arc<str>);
 
 /// What an acknowledgement is of.
 #[derive(Debug)]
-enum Sent {
+enum SentPush {
     Notice(Topic),
     Matching(Watched),
 }
@@ -117,7 +117,7 @@ pub(super) struct Outbox {
     queue: VecDeque<Topic>,
     // Trees: mostly there is one or none, and these hash nothing.
     notices: BTreeMap<Topic, Notice>,
-    sent: BTreeMap<u64, Sent>,
+    sent: BTreeMap<u64, SentPush>,
     matching: BTreeMap<Watched, Matching>,
     /// What the client was asked, and who waits for the answer.
     questions: Vec<(u64, oneshot::Sender<Bytes>)>,
@@ -139,22 +139,23 @@ impl Outbox {
 
     fn note(&mut self, topic: Topic, tag: u8) -> Option<Waker> {
         match self.notices.get_mut(&topic) {
-            Some(Notice { stage: Stage::Sent { again, .. }, told, tries, .. }) => {
+            Some(Notice { stage: PushStage::Sent { again, .. }, told, tries, .. }) => {
                 (*again, *told, *tries) = (true, 0, 0);
                 None
             }
             // What is new does not wait for the next try of what was not taken.
             Some(notice) => {
                 (notice.told, notice.tries) = (0, 0);
-                if notice.stage == Stage::Queued {
+                if notice.stage == PushStage::Queued {
                     return None;
                 }
-                notice.stage = Stage::Queued;
+                notice.stage = PushStage::Queued;
                 self.queue.push_back(topic);
                 self.waker.take()
             }
             None => {
-                let notice = Notice { tag, tries: 0, told: 0, stage: Stage::Queued, late: None };
+                let notice =
+                    Notice { tag, tries: 0, told: 0, stage: PushStage::Queued, late: None };
                 self.notices.insert(topic.clone(), notice);
                 self.queue.push_back(topic);
                 self.waker.take()
@@ -169,7 +170,7 @@ impl Outbox {
         }
         let topic = Topic::Config(key.clone());
         match self.notices.get_mut(&topic) {
-            Some(Notice { stage: Stage::Sent { acted, .. }, .. }) => *acted = true,
+            Some(Notice { stage: PushStage::Sent { acted, .. }, .. }) => *acted = true,
             Some(notice) if notice.told > 0 => drop(self.notices.remove(&topic)),
             Some(_) | None => {}
         }
@@ -178,7 +179,7 @@ impl Outbox {
     /// Forgets what is not sent of a key that nobody listens to any more.
     pub(super) fn forget(&mut self, key: &GroupKey) {
         if let Some(notice) = self.notices.remove(&Topic::Config(key.clone())) {
-            let sent = if let Stage::Sent { id, .. } = notice.stage { Some(id) } else { None };
+            let sent = if let PushStage::Sent { id, .. } = notice.stage { Some(id) } else { None };
             sent.iter().chain(&notice.late).for_each(|id| drop(self.sent.remove(id)));
         }
     }
@@ -280,14 +281,14 @@ impl Outbox {
         if let Some(message) = self.control.pop_front() {
             return Some(message);
         }
-        let is_sent = |notice: &Notice| matches!(notice.stage, Stage::Sent { .. });
+        let is_sent = |notice: &Notice| matches!(notice.stage, PushStage::Sent { .. });
         if self.is_one_by_one && self.notices.values().any(is_sent) {
             return None;
         }
         while let Some(topic) = self.queue.pop_front() {
             // One that was forgotten meanwhile is passed over.
             let Some(notice) = self.notices.get_mut(&topic) else { continue };
-            if notice.stage != Stage::Queued {
+            if notice.stage != PushStage::Queued {
                 continue;
             }
             let (tag, id) = (notice.tag, id());
@@ -296,18 +297,18 @@ impl Outbox {
                 self.notices.remove(&topic);
                 continue;
             };
-            notice.stage = Stage::Sent { id, at: now, again: false, acted: false };
+            notice.stage = PushStage::Sent { id, at: now, again: false, acted: false };
             if let Some(late) = notice.late.take() {
                 self.sent.remove(&late);
             }
-            self.sent.insert(id, Sent::Notice(topic));
+            self.sent.insert(id, SentPush::Notice(topic));
             return Some(push(kind, server_ip, object));
         }
         for (pattern, matching) in &mut self.matching {
             if let Some((id, kind, object)) =
                 matching.next(&pattern.1, now, &|key| facts.exists(key), &mut id)
             {
-                self.sent.insert(id, Sent::Matching(pattern.clone()));
+                self.sent.insert(id, SentPush::Matching(pattern.clone()));
                 return Some(push(kind, server_ip, object));
             }
         }
@@ -327,8 +328,8 @@ impl Outbox {
         }
         let key = match self.sent.remove(&id) {
             None => return,
-            Some(Sent::Notice(key)) => key,
-            Some(Sent::Matching(pattern)) => {
+            Some(SentPush::Notice(key)) => key,
+            Some(SentPush::Matching(pattern)) => {
                 let matching = self.matching.get_mut(&pattern);
                 if matching.is_some_and(|matching| matching.acknowledged(is_success, now)) {
                     self.wake();
@@ -339,12 +340,12 @@ impl Outbox {
         let Some(notice) = self.notices.get_mut(&key) else { return };
         if notice.late == Some(id) {
             notice.late = None;
-            if is_success && matches!(notice.stage, Stage::Waiting { .. }) {
+            if is_success && matches!(notice.stage, PushStage::Waiting { .. }) {
                 self.notices.remove(&key);
             }
             return;
         }
-        let Stage::Sent { id: sent, again, acted, .. } = notice.stage else { return };
+        let PushStage::Sent { id: sent, again, acted, .. } = notice.stage else { return };
         if sent != id {
             return;
         }
@@ -352,15 +353,15 @@ impl Outbox {
         let is_done = acted || !may_have_forgotten || notice.told + 1 >= MAX_TOLD;
         if !is_success {
             notice.tries += 1;
-            notice.stage = Stage::Waiting { until: now + RETRY_STEP * notice.tries };
+            notice.stage = PushStage::Waiting { until: now + RETRY_STEP * notice.tries };
         } else if again {
-            (notice.tries, notice.told, notice.stage) = (0, 0, Stage::Queued);
+            (notice.tries, notice.told, notice.stage) = (0, 0, PushStage::Queued);
             self.queue.push_back(key);
             self.wake();
         } else if is_done {
             self.notices.remove(&key);
         } else {
-            notice.stage = Stage::Told { until: now + ACT_LIMIT * (1 << notice.told) };
+            notice.stage = PushStage::Told { until: now + ACT_LIMIT * (1 << notice.told) };
             (notice.tries, notice.told) = (0, notice.told + 1);
         }
     }
@@ -377,7 +378,7 @@ impl Outbox {
         let mut lost = 0;
         for (key, notice) in &mut self.notices {
             match notice.stage {
-                Stage::Sent { id, at, again, .. } if now >= at + NOTICE_LIMIT => {
+                PushStage::Sent { id, at, again, .. } if now >= at + NOTICE_LIMIT => {
                     lost += 1;
                     // A late acknowledgement is of no use when the key changed meanwhile.
                     if again {
@@ -386,17 +387,19 @@ impl Outbox {
                         notice.late = Some(id);
                     }
                     notice.tries += 1;
-                    notice.stage = Stage::Waiting { until: now + RETRY_STEP * notice.tries };
+                    notice.stage = PushStage::Waiting { until: now + RETRY_STEP * notice.tries };
                     if notice.tries >= MAX_TRIES {
                         return (Verdict::GiveUp("notices are not acknowledged"), lost);
                     }
                 }
-                Stage::Waiting { until } if now >= until => {
-                    notice.stage = Stage::Queued;
+                PushStage::Waiting { until } if now >= until => {
+                    notice.stage = PushStage::Queued;
                     self.queue.push_back(key.clone());
                 }
-                Stage::Queued | Stage::Sent { .. } | Stage::Waiting { .. } | Stage::Told { .. } => {
-                }
+                PushStage::Queued
+                | PushStage::Sent { .. }
+                | PushStage::Waiting { .. }
+                | PushStage::Told { .. } => {}
             }
         }
         let mut is_due = !self.queue.is_empty();
@@ -436,12 +439,12 @@ impl Outbox {
     /// for a client that loses notices loses them while it acts on another.
     pub(super) fn tell_again(&mut self, now: Instant) -> bool {
         let is_due =
-            |notice: &Notice| matches!(notice.stage, Stage::Told { until } if now >= until);
+            |notice: &Notice| matches!(notice.stage, PushStage::Told { until } if now >= until);
         let Some((topic, notice)) = self.notices.iter_mut().find(|(_, notice)| is_due(notice))
         else {
             return false;
         };
-        notice.stage = Stage::Queued;
+        notice.stage = PushStage::Queued;
         self.queue.push_back(topic.clone());
         self.wake();
         true

@@ -20,7 +20,7 @@ use tokio::time::{Duration, Instant, timeout};
 use super::connection::Connection;
 use super::http2::{Event, Head, Http2, Message, Reason};
 use super::inbound::Inbound;
-use super::status::{Code, Status};
+use super::status::{GrpcCode, Status};
 use super::stream::PushStream;
 use super::wire::{Payload, Refusal};
 use super::{Server, unary};
@@ -56,7 +56,7 @@ pub(super) struct Serving<S> {
     asked: VecDeque<Received>,
     /// Those that take longer. One that the client has given up is brought to its end, and counts
     /// until then.
-    answering: FuturesUnordered<Answering>,
+    answering: FuturesUnordered<PendingAnswer>,
     /// Bytes of answers that the client did not take when it was looked at last.
     unsent: usize,
 }
@@ -82,13 +82,13 @@ struct Received {
     share: Share,
 }
 
-struct Answering {
+struct PendingAnswer {
     stream: u32,
     answer: Pin<Box<dyn Future<Output = Message> + Send>>,
     _share: Share,
 }
 
-impl Future for Answering {
+impl Future for PendingAnswer {
     type Output = (u32, Message);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<(u32, Message)> {
@@ -246,7 +246,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             "/BiRequestStream/requestBiStream" => {
                 let is_stream = |call: &&Call| matches!(call.to, To::Listen(_));
                 if self.calls.iter().filter(is_stream).count() >= MAX_PUSH_STREAMS {
-                    return Err(Status::new(Code::ResourceExhausted, "too many streams of pushes"));
+                    return Err(Status::new(
+                        GrpcCode::ResourceExhausted,
+                        "too many streams of pushes",
+                    ));
                 }
                 let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
                 To::Listen(PushStream::new(server, connection))
@@ -254,7 +257,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             other => {
                 let method = other.trim_start_matches('/');
                 let message = format!("Method not found: {method}");
-                return Err(Status::new(Code::Unimplemented, message));
+                return Err(Status::new(GrpcCode::Unimplemented, message));
             }
         };
         let inbound = Inbound::new(&head.encoding)?;
@@ -285,7 +288,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             (Ok(()), To::Ask(_)) if !is_over => return,
             (Ok(()), To::Ask(payload)) => payload
                 .take()
-                .ok_or_else(|| Status::new(Code::Internal, "Missing request message.")),
+                .ok_or_else(|| Status::new(GrpcCode::Internal, "Missing request message.")),
         };
         let mut call = self.calls.swap_remove(at);
         match asked {
@@ -329,7 +332,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         // Most are ready at once.
         match answer.as_mut().poll(context) {
             Poll::Ready(message) => self.http2.answer(stream, message),
-            Poll::Pending => self.answering.push(Answering { stream, answer, _share: share }),
+            Poll::Pending => self.answering.push(PendingAnswer { stream, answer, _share: share }),
         }
     }
 
@@ -351,7 +354,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
 /// each of them says that it is one.
 fn refuse_pages(head: &Head) -> Result<(), Status> {
     if head.has_origin {
-        return Err(Status::new(Code::PermissionDenied, "a page may not ask anything here"));
+        return Err(Status::new(GrpcCode::PermissionDenied, "a page may not ask anything here"));
     }
     let is_grpc =
         head.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC));
@@ -359,7 +362,7 @@ fn refuse_pages(head: &Head) -> Result<(), Status> {
         return Ok(());
     }
     let message = format!("Content-Type '{}' is not supported", head.content_type);
-    Err(Status::new(Code::Internal, message))
+    Err(Status::new(GrpcCode::Internal, message))
 }
 
 impl Call {
@@ -370,7 +373,7 @@ impl Call {
             match &mut self.to {
                 To::Ask(asked @ None) => *asked = Some(Box::new(payload)),
                 To::Ask(Some(_)) => {
-                    return Err(Status::new(Code::Internal, "more than one request message"));
+                    return Err(Status::new(GrpcCode::Internal, "more than one request message"));
                 }
                 To::Listen(pushes) => {
                     pushes.received(payload);
@@ -412,9 +415,9 @@ mod tests {
         for (content_type, has_origin, refused) in [
             ("application/grpc", false, None),
             ("Application/gRPC+proto", false, None),
-            ("application/grpc", true, Some(Code::PermissionDenied)),
-            ("text/plain", false, Some(Code::Internal)),
-            ("", false, Some(Code::Internal)),
+            ("application/grpc", true, Some(GrpcCode::PermissionDenied)),
+            ("text/plain", false, Some(GrpcCode::Internal)),
+            ("", false, Some(GrpcCode::Internal)),
         ] {
             let content_type = content_type.to_owned();
             let head = Head { content_type, has_origin, ..Head::default() };

@@ -8,7 +8,7 @@ const MAX_TEXT: usize = 1024;
 
 /// Codes of gRPC, as far as they are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Code {
+pub(super) enum GrpcCode {
     PermissionDenied = 7,
     ResourceExhausted = 8,
     Unimplemented = 12,
@@ -19,12 +19,12 @@ pub(super) enum Code {
 /// Why a call ends without an answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Status {
-    pub(super) code: Code,
+    pub(super) code: GrpcCode,
     pub(super) message: String,
 }
 
 impl Status {
-    pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
+    pub(super) fn new(code: GrpcCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn a_text_fits_into_a_head() {
-        let encoded = |text: &str| Status::new(Code::Internal, text).encoded();
+        let encoded = |text: &str| Status::new(GrpcCode::Internal, text).encoded();
         assert_eq!(encoded("50% of é\n"), "50%25 of %C3%A9%0A");
         assert_eq!(encoded(&"é".repeat(9000)).len(), 3 * MAX_TEXT);
     }

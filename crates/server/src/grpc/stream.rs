@@ -15,10 +15,10 @@ use super::http2::Message;
 use super::naming::Services;
 use super::outbox::Facts;
 use super::outbox::topic::Topic;
-use super::status::{Code, Status};
+use super::status::{GrpcCode, Status};
 use super::wire::{Object, Payload, parts, push};
 use super::{Server, fuzzy};
-use crate::naming::info::Form;
+use crate::naming::info::InfoForm;
 use crate::text::fields::{Fields, Unreadable};
 
 /// What goes to the client.
@@ -46,7 +46,7 @@ impl PushStream {
     /// How it ends. The client for Python looks for another server only when it ends badly.
     pub(super) fn ending(&self) -> Result<(), Status> {
         if self.connection.is_closing() && self.connection.is_of(&["Nacos-Python-Client"]) {
-            return Err(Status::new(Code::Unavailable, "this server ends the connection"));
+            return Err(Status::new(GrpcCode::Unavailable, "this server ends the connection"));
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ impl PushStream {
             return Poll::Pending;
         }
         let mut outbox = self.connection.outbox.lock();
-        let facts = Looked { server: &self.server, connection: &self.connection };
+        let facts = PushLookup { server: &self.server, connection: &self.connection };
         let next = outbox.next(Instant::now(), self.server.ip(), &facts, || self.server.push_id());
         match next {
             Some(message) => {
@@ -161,12 +161,12 @@ pub(super) fn short(text: String) -> String {
 }
 
 /// Looks up what pushes say.
-struct Looked<'a> {
+struct PushLookup<'a> {
     server: &'a Server,
     connection: &'a Connection,
 }
 
-impl Facts for Looked<'_> {
+impl Facts for PushLookup<'_> {
     fn exists(&self, topic: &Topic) -> bool {
         fuzzy::exists(&self.server.app.node, topic)
     }
@@ -175,7 +175,7 @@ impl Facts for Looked<'_> {
         let wanted = |services: &mut Services| services.wanted(service).cloned();
         let filter = self.connection.with_services(wanted)??;
         let service = self.connection.caller().may(service.clone()).ok()?;
-        Some(self.server.app.naming.info(&service, Form::Grpc, &filter))
+        Some(self.server.app.naming.info(&service, InfoForm::Grpc, &filter))
     }
 }
 

@@ -23,7 +23,7 @@ const OVER_THRESHOLD: u64 = 503;
 
 /// What is asked for. Those of other modules are added here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum RequestKind {
     Health,
     ConfigQuery,
     ConfigPublish,
@@ -40,7 +40,7 @@ enum Kind {
     NamingFuzzyWatch,
 }
 
-impl Kind {
+impl RequestKind {
     fn find(name: &str) -> Option<Self> {
         Some(match name {
             "HealthCheckRequest" => Self::Health,
@@ -147,15 +147,15 @@ async fn caller_of(
     Ok(caller)
 }
 
-fn over_rate(server: &Server, kind: Kind) -> Answered {
+fn over_rate(server: &Server, kind: RequestKind) -> Answered {
     server.app.metrics.over_rate.inc();
     refused(kind, Refusal::new(OVER_THRESHOLD, OVER_RATE))
 }
 
-fn refused(kind: Kind, refusal: Refusal) -> Answered {
+fn refused(kind: RequestKind, refusal: Refusal) -> Answered {
     let outcome = Err(refusal);
     let more = Object::response(&outcome);
-    let more = if matches!(kind, Kind::ConfigQuery) {
+    let more = if matches!(kind, RequestKind::ConfigQuery) {
         more.number("lastModified", 0).flag("beta", false)
     } else {
         more
@@ -203,13 +203,13 @@ pub(super) async fn answer_to(
             .flag("supportAbilityNegotiation", true);
         return answer("ServerCheckResponse", object.flag("success", true));
     }
-    let Some(kind) = Kind::find(name) else {
+    let Some(kind) = RequestKind::find(name) else {
         return Refusal::new(302, "RequestHandler Not Found").error_response();
     };
     if connection.setup().is_none() && !Box::pin(connection.is_set_up_soon()).await {
         // To clients for Python and Go a code from 300 to 399 says that all is well. Who asks again has
         // lost its connection without noticing: the node was back too soon.
-        let is_unaware = matches!(kind, Kind::Health) && connection.was_asked_unregistered();
+        let is_unaware = matches!(kind, RequestKind::Health) && connection.was_asked_unregistered();
         let code = if is_unaware { 500 } else { 301 };
         return Refusal::new(code, "Connection is unregistered.").error_response();
     }
@@ -239,7 +239,7 @@ pub(super) async fn answer_to(
     let read = match off_thread(body.len(), move || Fields::parse(&body)).await {
         Ok(fields) => {
             connection.touch();
-            if matches!(kind, Kind::ConfigQuery)
+            if matches!(kind, RequestKind::ConfigQuery)
                 && let Some(bytes) = config::large_answer(asker, &fields)
             {
                 return Box::pin(answer_large(asker, fields, bytes)).await;
@@ -263,7 +263,7 @@ async fn answer_large(asker: Asker<'_>, fields: Fields, bytes: usize) -> Message
         let (server, connection, caller) = &own;
         config::query(Asker { server, connection, caller }, &fields)
     });
-    written(server, Kind::ConfigQuery, read.await, share).await
+    written(server, RequestKind::ConfigQuery, read.await, share).await
 }
 
 fn crowded() -> Message {
@@ -273,7 +273,7 @@ fn crowded() -> Message {
 /// `share` is what was taken for the answer already.
 async fn written(
     server: &Server,
-    kind: Kind,
+    kind: RequestKind,
     read: Result<Answered, Unreadable>,
     mut share: Share,
 ) -> Message {
@@ -305,22 +305,30 @@ async fn written(
     }
 }
 
-async fn handle(asker: Asker<'_>, kind: Kind, fields: Fields) -> Result<Answered, Unreadable> {
+async fn handle(
+    asker: Asker<'_>,
+    kind: RequestKind,
+    fields: Fields,
+) -> Result<Answered, Unreadable> {
     // What has to wait gets memory of its own: most requests do not, and what they take stays small.
     match kind {
-        Kind::Health => Ok(Answered { outcome: Ok(()), more: Object::response(&Ok(())) }),
-        Kind::ConfigQuery => config::query(asker, &fields),
-        Kind::ConfigPublish => Box::pin(config::publish(asker, fields)).await,
-        Kind::ConfigRemove => Box::pin(config::remove(asker, &fields)).await,
-        Kind::ConfigListen => config::listen(asker, &fields),
-        Kind::ConfigFuzzyWatch => Box::pin(fuzzy::watch(asker, Module::Config, &fields)).await,
-        Kind::NamingFuzzyWatch => Box::pin(fuzzy::watch(asker, Module::Naming, &fields)).await,
-        Kind::Instance => Box::pin(naming::one(asker, &fields)).await,
-        Kind::Instances => Box::pin(naming::many(asker, &fields)).await,
-        Kind::PersistentInstance => Box::pin(naming::persistent(asker, &fields)).await,
-        Kind::Subscribe => Box::pin(naming::subscribe(asker, &fields)).await,
-        Kind::ServiceQuery => Box::pin(naming::query(asker, &fields)).await,
-        Kind::ServiceList => Box::pin(naming::list(asker, &fields)).await,
-        Kind::Lock => Box::pin(lock::operate(asker, &fields)).await,
+        RequestKind::Health => Ok(Answered { outcome: Ok(()), more: Object::response(&Ok(())) }),
+        RequestKind::ConfigQuery => config::query(asker, &fields),
+        RequestKind::ConfigPublish => Box::pin(config::publish(asker, fields)).await,
+        RequestKind::ConfigRemove => Box::pin(config::remove(asker, &fields)).await,
+        RequestKind::ConfigListen => config::listen(asker, &fields),
+        RequestKind::ConfigFuzzyWatch => {
+            Box::pin(fuzzy::watch(asker, Module::Config, &fields)).await
+        }
+        RequestKind::NamingFuzzyWatch => {
+            Box::pin(fuzzy::watch(asker, Module::Naming, &fields)).await
+        }
+        RequestKind::Instance => Box::pin(naming::one(asker, &fields)).await,
+        RequestKind::Instances => Box::pin(naming::many(asker, &fields)).await,
+        RequestKind::PersistentInstance => Box::pin(naming::persistent(asker, &fields)).await,
+        RequestKind::Subscribe => Box::pin(naming::subscribe(asker, &fields)).await,
+        RequestKind::ServiceQuery => Box::pin(naming::query(asker, &fields)).await,
+        RequestKind::ServiceList => Box::pin(naming::list(asker, &fields)).await,
+        RequestKind::Lock => Box::pin(lock::operate(asker, &fields)).await,
     }
 }

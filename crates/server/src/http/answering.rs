@@ -11,20 +11,20 @@ use crate::app::App;
 
 /// An answer that is there, or one that comes later. hyper keeps room for one of these in every
 /// connection: what waits is boxed, so that the room is small.
-pub(crate) struct Answering(State);
+pub(crate) struct Answering(AnswerState);
 
-enum State {
+enum AnswerState {
     Now(Option<Response>),
     Later(Pin<Box<dyn Future<Output = Response> + Send>>),
 }
 
 impl Answering {
     pub(super) const fn now(response: Response) -> Self {
-        Self(State::Now(Some(response)))
+        Self(AnswerState::Now(Some(response)))
     }
 
     pub(super) fn later(answer: impl Future<Output = Response> + Send + 'static) -> Self {
-        Self(State::Later(Box::pin(answer)))
+        Self(AnswerState::Later(Box::pin(answer)))
     }
 }
 
@@ -45,10 +45,10 @@ impl Answering {
         change: fn(&App, Response, &str) -> Response,
     ) -> Self {
         match self.0 {
-            State::Now(response) => {
-                Self(State::Now(response.map(|response| change(app, response, uri.path()))))
+            AnswerState::Now(response) => {
+                Self(AnswerState::Now(response.map(|response| change(app, response, uri.path()))))
             }
-            State::Later(answer) => {
+            AnswerState::Later(answer) => {
                 // A copy of the address would keep all that was read with it, for as long as a poll is held.
                 let (app, path) = (app.clone(), uri.path().to_owned());
                 Self::later(async move { change(&app, answer.await, &path) })
@@ -59,8 +59,8 @@ impl Answering {
     /// Does something to the answer, once it is there.
     pub(super) fn map(self, change: impl FnOnce(Response) -> Response + Send + 'static) -> Self {
         match self.0 {
-            State::Now(response) => Self(State::Now(response.map(change))),
-            State::Later(answer) => Self::later(async move { change(answer.await) }),
+            AnswerState::Now(response) => Self(AnswerState::Now(response.map(change))),
+            AnswerState::Later(answer) => Self::later(async move { change(answer.await) }),
         }
     }
 }
@@ -70,10 +70,10 @@ impl Future for Answering {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
-            State::Now(response) => {
+            AnswerState::Now(response) => {
                 Poll::Ready(Ok(response.take().expect("not polled after it was ready")))
             }
-            State::Later(answer) => answer.as_mut().poll(context).map(Ok),
+            AnswerState::Later(answer) => answer.as_mut().poll(context).map(Ok),
         }
     }
 }

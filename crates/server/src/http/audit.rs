@@ -9,7 +9,7 @@ use super::client::{Client, ONLY_HERE};
 use super::response::{PLAIN_JSON, Refused, Response, error_page, json, malformed};
 use super::users::may_here;
 use crate::app::App;
-use crate::audit::Wanted;
+use crate::audit::AuditFilter;
 use crate::clock;
 use crate::config::duration;
 use crate::operations::audit;
@@ -41,7 +41,7 @@ pub(crate) async fn answer(app: App, client: Client, asked: AuditRoute, head: Pa
     }
 }
 
-fn wanted(query: &str, path: &str) -> Result<Wanted, Refused> {
+fn wanted(query: &str, path: &str) -> Result<AuditFilter, Refused> {
     let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
     let text = |name| {
         let text = pairs.first(name).map_err(malformed)?;
@@ -54,7 +54,7 @@ fn wanted(query: &str, path: &str) -> Result<Wanted, Refused> {
         None => DAY,
     };
     let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-    Ok(Wanted {
+    Ok(AuditFilter {
         since_ms: clock::unix_ms().saturating_sub(since_ms),
         user: text("user")?.map(|user| user.into_owned()),
         is_refused: pairs.is("refused", "true"),

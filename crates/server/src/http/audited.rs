@@ -12,11 +12,11 @@ use super::naming::{NamingOperation, NamingRoute};
 use super::needs;
 use super::response::Response;
 use super::route::Route;
-use super::subject::{NotDone, Subject};
+use super::subject::{AuditSubject, NotDone};
 use super::views::ViewRoute;
 use crate::access::{Action, Area, Denied, Need};
 use crate::app::App;
-use crate::audit::{Audit, Event, Outcome};
+use crate::audit::{Audit, AuditEvent, Outcome};
 use crate::operations::audit;
 
 /// Whether an operator does something by it that no history tells. Changes of the rights have a trail of their
@@ -51,7 +51,7 @@ pub(super) const fn is_shared(route: Route) -> bool {
 
 /// Who asked for what, until it is known how it ended. A client that goes before that leaves it open.
 pub(super) struct Note {
-    event: Option<Event>,
+    event: Option<AuditEvent>,
     audit: Arc<Audit>,
 }
 
@@ -62,7 +62,7 @@ impl Note {
             let actor = caller::actor(app, client, request.headers());
             let action = format!("{} {}", request.method(), request.uri().path());
             let (resource, outcome) = (String::new(), Outcome::Unfinished);
-            let event = Some(Event { actor, action, resource, outcome });
+            let event = Some(AuditEvent { actor, action, resource, outcome });
             Self { event, audit: Arc::clone(&app.audit) }
         })
     }
@@ -84,13 +84,13 @@ impl Note {
     }
 
     fn see(&mut self, response: &mut Response) {
-        let subject = response.extensions_mut().remove::<Subject>();
+        let subject = response.extensions_mut().remove::<AuditSubject>();
         let is_done = response.status().as_u16() < 400 && !NotDone::is_told(response);
         // A refusal is noted by who judged.
         let is_refused = response.extensions().get::<Denied>().is_some();
         let event = self.event.take().filter(|_| !is_refused);
-        self.event = event.map(|event| Event {
-            resource: subject.map(Subject::into_text).unwrap_or_default(),
+        self.event = event.map(|event| AuditEvent {
+            resource: subject.map(AuditSubject::into_text).unwrap_or_default(),
             outcome: if is_done { Outcome::Done } else { Outcome::Failed },
             ..event
         });

@@ -44,7 +44,7 @@ pub(crate) async fn read<B>(app: &App, body: B, path: &str) -> Result<Whole, Ref
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    Reader::new(app, &app.bodies).read(body, path).await
+    BodyReader::new(app, &app.bodies).read(body, path).await
 }
 
 /// The same for a file that is imported.
@@ -55,7 +55,7 @@ pub(crate) async fn read_import<B>(app: &App, body: B, path: &str) -> Result<Who
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    Reader::new(app, &app.imports).read(body, path).await
+    BodyReader::new(app, &app.imports).read(body, path).await
 }
 
 /// The same for one of a request whose head does not say who asks.
@@ -66,17 +66,17 @@ pub(super) async fn read_of_stranger<B>(app: &App, body: B, path: &str) -> Resul
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    Reader::new(app, &app.strangers).read(body, path).await
+    BodyReader::new(app, &app.strangers).read(body, path).await
 }
 
-struct Reader<'a> {
+struct BodyReader<'a> {
     budget: &'a Budget,
     largest: usize,
     /// Longest silence.
     patience: Duration,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> BodyReader<'a> {
     fn new(app: &App, budget: &'a Budget) -> Self {
         Self { budget, largest: app.limits.body_bytes, patience: app.limits.body_patience }
     }
@@ -218,7 +218,7 @@ mod tests {
 
     async fn read(budget: &Budget, frames: &[&'static str]) -> Result<Whole, u16> {
         let body = Frames(frames.iter().copied().collect());
-        let reader = Reader { budget, largest: 10, patience: Duration::from_secs(1) };
+        let reader = BodyReader { budget, largest: 10, patience: Duration::from_secs(1) };
         reader.read(body, "/nacos/v1/cs/configs").await.map_err(|refused| seen(*refused).0)
     }
 
@@ -269,7 +269,8 @@ mod tests {
             }
         }
         let budget = Budget::new(1 << 20);
-        let reader = Reader { budget: &budget, largest: 1000, patience: Duration::from_secs(30) };
+        let reader =
+            BodyReader { budget: &budget, largest: 1000, patience: Duration::from_secs(30) };
         for (bytes, pause, seconds) in [(0, 1, 30), (4, 29, 4 * 29 + 30), (100, 29, 600)] {
             let begun = Instant::now();
             let body = Slow(bytes, Duration::from_secs(pause), None);

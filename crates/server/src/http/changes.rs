@@ -25,7 +25,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::operations::changes::{self, MAX_PARTS, Undo};
 use crate::operations::config::{check_fields, check_writer};
-use crate::operations::listeners::{Reached, Share, Wait};
+use crate::operations::listeners::{ListenerShare, Reached, Wait};
 use crate::parameters;
 use crate::text::pairs::{Form, Pairs};
 
@@ -43,7 +43,7 @@ pub(crate) enum ChangesRoute {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Made {
-    changes: Vec<Part>,
+    changes: Vec<ChangePart>,
     wait_for_listeners: Option<String>,
     wait_timeout_ms: Option<u64>,
     #[serde(default)]
@@ -52,14 +52,14 @@ struct Made {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
-enum Part {
-    Publish(Box<Published>),
+enum ChangePart {
+    Publish(Box<PublishPart>),
     Remove(Removed),
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Published {
+struct PublishPart {
     #[serde(default)]
     namespace: String,
     group: String,
@@ -202,7 +202,7 @@ fn done(revision: Revision, count: usize, reached: Option<Reached>) -> Response 
 fn read_wait(share: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, String> {
     let (default, most) = WAIT_MS;
     let Some(text) = share else { return Ok(None) };
-    let share = Share::parse(text).ok_or_else(|| format!("waitForListeners: {text:?}"))?;
+    let share = ListenerShare::parse(text).ok_or_else(|| format!("waitForListeners: {text:?}"))?;
     let ms = ms.unwrap_or(default);
     if !(1..=most).contains(&ms) {
         return Err(format!("waitTimeoutMs: 1 to {most} are allowed"));
@@ -249,9 +249,9 @@ const fn presence(only: Only, expected: Option<ExpectedMd5>) -> Presence {
     }
 }
 
-fn read_part(part: Part, writer: &Writer) -> Result<ChangeItem, String> {
+fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
     match part {
-        Part::Publish(publish) => {
+        ChangePart::Publish(publish) => {
             let publish = *publish;
             let key = parameters::named(&publish.namespace, &publish.data_id, &publish.group)?;
             parameters::content(&publish.content)?;
@@ -284,7 +284,7 @@ fn read_part(part: Part, writer: &Writer) -> Result<ChangeItem, String> {
                 cause: Cause::Publish,
             }))
         }
-        Part::Remove(removed) => {
+        ChangePart::Remove(removed) => {
             let key = parameters::named(&removed.namespace, &removed.data_id, &removed.group)?;
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);

@@ -39,15 +39,15 @@ pub(crate) fn namespace(pairs: &Pairs<'_>) -> Result<(), Refused> {
     obeys(pairs, source)
 }
 
-fn obeys(pairs: &Pairs<'_>, (rule, names): Source) -> Result<(), Refused> {
+fn obeys(pairs: &Pairs<'_>, (rule, names): ParameterRule) -> Result<(), Refused> {
     let value = pairs.first_filled(names).map_err(malformed)?;
     rule.check(&value).map_err(|why| check_failed(&why))
 }
 
 /// A rule, and the parameters of which the first that is filled must obey it.
-type Source = (&'static Rule, &'static [&'static str]);
+type ParameterRule = (&'static Rule, &'static [&'static str]);
 
-const SOURCES: [Source; 4] = [
+const SOURCES: [ParameterRule; 4] = [
     (&NAMESPACE, &["namespaceId", "tenant", "namespace"]),
     (&DATA_ID, &["dataId"]),
     (&GROUP, &["groupName", "group"]),

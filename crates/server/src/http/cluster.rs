@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use super::client::Client;
 use super::raft::{address, role};
 use super::response::{PLAIN_JSON, Response, error_page, json};
-use super::subject::Subject;
+use super::subject::AuditSubject;
 use super::{body, caller, credentials};
 use crate::access::signature;
 use crate::app::App;
@@ -83,7 +83,7 @@ where
         Ok(whole) => whole,
         Err(refused) => return *refused,
     };
-    let signed = signature::Request {
+    let signed = signature::SignedRequest {
         method: head.method.as_str(),
         path: head.uri.path_and_query().map_or("/", |path| path.as_str()),
         body: &whole.bytes,
@@ -97,9 +97,9 @@ where
             error_page(StatusCode::FORBIDDEN, NOT_HERE, path)
         };
     }
-    let subject = Subject::of_body(&client, &whole.bytes);
+    let subject = AuditSubject::of_body(&client, &whole.bytes);
     let mut response = run(&app, asked, &head, &whole.bytes).await;
-    Subject::tell(subject, &mut response);
+    AuditSubject::tell(subject, &mut response);
     response
 }
 
@@ -209,7 +209,7 @@ struct Join {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Changed {
+struct ChangeBody {
     done: String,
     /// That it becomes a member of.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -219,7 +219,9 @@ struct Changed {
 /// What concerns the node asked alone.
 fn decided(done: Result<(Option<Id>, String), MembershipError>, path: &str) -> Response {
     match done {
-        Ok((cluster_id, done)) => json(StatusCode::OK, &PLAIN_JSON, &Changed { done, cluster_id }),
+        Ok((cluster_id, done)) => {
+            json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done, cluster_id })
+        }
         Err(error) => error_page(StatusCode::CONFLICT, &error.to_string(), path),
     }
 }
@@ -227,7 +229,7 @@ fn decided(done: Result<(Option<Id>, String), MembershipError>, path: &str) -> R
 async fn changed(app: &App, wanted: MembersChange) -> Response {
     let path = "/quorate/v1/cluster/change";
     match app.node.administer(wanted.into(), Instant::now() + CHANGE_LIMIT).await {
-        Ok(done) => json(StatusCode::OK, &PLAIN_JSON, &Changed { done, cluster_id: None }),
+        Ok(done) => json(StatusCode::OK, &PLAIN_JSON, &ChangeBody { done, cluster_id: None }),
         Err(MembershipError::Refused(why)) => error_page(StatusCode::CONFLICT, &why, path),
         Err(error @ (MembershipError::NoLeader | MembershipError::Unknown(_))) => {
             error_page(StatusCode::SERVICE_UNAVAILABLE, &error.to_string(), path)
@@ -258,7 +260,7 @@ struct ClusterStatus {
     purged_index: Option<u64>,
     revision: u64,
     configs: usize,
-    members: Vec<Member>,
+    members: Vec<MemberBody>,
     /// Of this node.
     peer: String,
     release: &'static str,
@@ -268,7 +270,7 @@ struct ClusterStatus {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Member {
+struct MemberBody {
     id: Id,
     peer: String,
     http: String,
@@ -294,7 +296,7 @@ impl ClusterStatus {
 
 fn describe(status: &Status) -> ClusterStatus {
     let leader = status.members.iter().find(|it| Some(it.id) == status.leader);
-    let member = |it: &MemberStatus| Member {
+    let member = |it: &MemberStatus| MemberBody {
         id: Id(it.id),
         peer: it.member.peer.clone(),
         http: it.member.http.clone(),
@@ -336,7 +338,7 @@ fn describe(status: &Status) -> ClusterStatus {
 }
 
 #[derive(Serialize)]
-struct Checked {
+struct ClusterCheck {
     revision: u64,
     healthy: bool,
     problems: Vec<String>,
@@ -370,7 +372,7 @@ async fn check(app: &App, path: &str) -> Response {
     }
 }
 
-fn judge(comparison: &Comparison, status: &Status) -> Checked {
+fn judge(comparison: &Comparison, status: &Status) -> ClusterCheck {
     let hashes: Vec<_> = comparison
         .members
         .iter()
@@ -403,5 +405,10 @@ fn judge(comparison: &Comparison, status: &Status) -> Checked {
     if address(status, status.leader).is_none() {
         problems.push("no leader".to_owned());
     }
-    Checked { revision: comparison.revision.0, healthy: problems.is_empty(), problems, members }
+    ClusterCheck {
+        revision: comparison.revision.0,
+        healthy: problems.is_empty(),
+        problems,
+        members,
+    }
 }

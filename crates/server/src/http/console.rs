@@ -34,7 +34,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
      require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// A file of the console.
-struct File {
+struct Asset {
     name: &'static str,
     kind: &'static str,
     /// With gzip.
@@ -43,7 +43,7 @@ struct File {
     plain: OnceLock<Bytes>,
 }
 
-impl File {
+impl Asset {
     fn plain(&self) -> Bytes {
         let unpack = || {
             let mut plain = Vec::new();
@@ -57,7 +57,7 @@ impl File {
 
 macro_rules! file {
     ($name:literal, $kind:literal) => {
-        File {
+        Asset {
             name: $name,
             kind: $kind,
             packed: include_bytes!(concat!(env!("OUT_DIR"), "/console/", $name)),
@@ -66,9 +66,9 @@ macro_rules! file {
     };
 }
 
-static PAGE: File = file!("index.html", "text/html;charset=UTF-8");
+static PAGE: Asset = file!("index.html", "text/html;charset=UTF-8");
 
-static FILES: [File; 5] = [
+static FILES: [Asset; 5] = [
     file!("app.js", "text/javascript;charset=UTF-8"),
     file!("app.css", "text/css;charset=UTF-8"),
     file!("editor.js", "text/javascript;charset=UTF-8"),
@@ -115,7 +115,7 @@ fn page(headers: &HeaderMap) -> Response {
     response
 }
 
-fn unpacked_if_needed(headers: &HeaderMap, file: &File) -> Response {
+fn unpacked_if_needed(headers: &HeaderMap, file: &Asset) -> Response {
     let kind = HeaderValue::from_static(file.kind);
     let mut response = if takes_gzip(headers) {
         let mut response = respond(StatusCode::OK, &kind, file.packed);

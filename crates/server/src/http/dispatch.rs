@@ -9,7 +9,7 @@ use hyper::{Method, Request, StatusCode};
 
 use super::answering::Answering;
 use super::client::Client;
-use super::gate::{self, Sent};
+use super::gate::{self, RequestBody};
 use super::manage::ConfigRoute;
 use super::response::{
     Response, STARTS, TEXT, busy, error_page, never_store, respond, retry_soon, value,
@@ -49,7 +49,7 @@ where
     if let Some(refused) = refused(app, peer, route, &request) {
         return now(app, route, refused);
     }
-    gate::enter(app, peer, route, request.map(Sent::Coming))
+    gate::enter(app, peer, route, request.map(RequestBody::Coming))
 }
 
 /// Answers a request that was let in.
@@ -97,7 +97,7 @@ where
         ),
         Route::Naming(asked) => {
             let (head, body) = request.into_parts();
-            let request = naming::Request::new(app.clone(), client, asked, head);
+            let request = naming::NamingRequest::new(app.clone(), client, asked, head);
             match request.answer_now(!body.is_end_stream()) {
                 Some(response) => now(app, route, response),
                 None => later(app, route, request.answer(body)),

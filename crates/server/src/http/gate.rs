@@ -25,12 +25,12 @@ use crate::rate::OVER_RATE;
 use crate::text::pairs::Pairs;
 
 /// A request's body: as it comes, or whole, when it was read to find out who asks.
-pub(super) enum Sent<B> {
+pub(super) enum RequestBody<B> {
     Coming(B),
     Whole(Full<Bytes>),
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Sent<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -67,7 +67,7 @@ pub(super) fn enter<B>(
     app: &App,
     peer: IpAddr,
     route: Route,
-    request: Request<Sent<B>>,
+    request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
@@ -158,8 +158,8 @@ async fn identify<B>(
     app: &App,
     peer: IpAddr,
     need: Need,
-    request: Request<Sent<B>>,
-) -> Result<(Caller, Request<Sent<B>>, Share), Refused>
+    request: Request<RequestBody<B>>,
+) -> Result<(Caller, Request<RequestBody<B>>, Share), Refused>
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
@@ -172,11 +172,11 @@ where
     let (head, body) = request.into_parts();
     let whole = body::read_of_stranger(app, body, head.uri.path()).await?;
     let (bytes, share) = (whole.bytes.clone(), whole.into_share());
-    let request = Request::from_parts(head, Sent::Whole(Full::new(bytes.clone())));
+    let request = Request::from_parts(head, RequestBody::Whole(Full::new(bytes.clone())));
     let headers = request.headers();
     let caller = if let Some(given) = credentials::signature(request.headers()) {
         let uri = request.uri();
-        let signed = signature::Request {
+        let signed = signature::SignedRequest {
             method: request.method().as_str(),
             path: uri.path_and_query().map_or("/", |path| path.as_str()),
             body: &bytes,
@@ -210,7 +210,7 @@ fn admit<B>(
     peer: IpAddr,
     caller: Caller,
     route: Route,
-    request: Request<Sent<B>>,
+    request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
@@ -237,7 +237,7 @@ fn serve<B>(
     app: &App,
     (peer, caller): (IpAddr, Caller),
     route: Route,
-    request: Request<Sent<B>>,
+    request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,

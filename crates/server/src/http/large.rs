@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use hyper::body::Body as _;
 
 use super::body::LARGE_BYTES;
-use super::response::{Counted, Response, error_page, failed, hold};
+use super::response::{HasShare, Response, error_page, failed, hold};
 use crate::app::App;
 use crate::budget::{COUNTED_BYTES, Share};
 use crate::failure::Failure;
@@ -35,7 +35,7 @@ pub(super) async fn with_content(
 /// Counts an answer that nobody has counted before it was written; where there is no room it is not sent.
 pub(super) fn counted(app: &App, response: Response) -> Response {
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
-    if bytes <= COUNTED_BYTES || response.extensions().get::<Counted>().is_some() {
+    if bytes <= COUNTED_BYTES || response.extensions().get::<HasShare>().is_some() {
         return response;
     }
     let mut share = Share::default();

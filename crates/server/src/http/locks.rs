@@ -17,7 +17,7 @@ use super::{body, response};
 use crate::access::{Caller, Denied};
 use crate::app::App;
 use crate::failure::Failure;
-use crate::operations::lock::{self, LONGEST, Name, Owner};
+use crate::operations::lock::{self, LONGEST, LockName, Owner};
 
 /// What is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,23 +54,23 @@ struct Released {
 }
 
 /// Why it was not done.
-enum Refused {
+enum LockRefusal {
     /// The status and the members of the answer.
     Told(StatusCode, Value),
     Denied(Denied),
 }
 
-impl From<Denied> for Refused {
+impl From<Denied> for LockRefusal {
     fn from(denied: Denied) -> Self {
         Self::Denied(denied)
     }
 }
 
-fn bad(text: impl Into<String>) -> Refused {
-    Refused::Told(StatusCode::BAD_REQUEST, json!({"error": text.into()}))
+fn bad(text: impl Into<String>) -> LockRefusal {
+    LockRefusal::Told(StatusCode::BAD_REQUEST, json!({"error": text.into()}))
 }
 
-impl From<Failure> for Refused {
+impl From<Failure> for LockRefusal {
     fn from(failure: Failure) -> Self {
         if matches!(failure, Failure::CasMismatch { .. }) {
             let text = "it is not held with this token, or no longer";
@@ -103,23 +103,23 @@ where
     };
     let (status, body) = match done {
         Ok(body) => (StatusCode::OK, body),
-        Err(Refused::Told(status, body)) => (status, body),
-        Err(Refused::Denied(denied)) => return *response::Refused::from(denied),
+        Err(LockRefusal::Told(status, body)) => (status, body),
+        Err(LockRefusal::Denied(denied)) => return *response::Refused::from(denied),
     };
     let mut response = answer_json(status, &PLAIN_JSON, &body);
     stamp(response.headers_mut(), app.node.store().revision());
     response
 }
 
-fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, LockRefusal> {
     serde_json::from_slice(bytes).map_err(|error| bad(error.to_string()))
 }
 
-fn name(text: &str) -> Result<Name, Refused> {
-    Name::parse(text).ok_or_else(|| bad("name: 1 to 512 bytes without control characters"))
+fn name(text: &str) -> Result<LockName, LockRefusal> {
+    LockName::parse(text).ok_or_else(|| bad("name: 1 to 512 bytes without control characters"))
 }
 
-fn time(ttl_ms: u64) -> Result<Duration, Refused> {
+fn time(ttl_ms: u64) -> Result<Duration, LockRefusal> {
     let time = Duration::from_millis(ttl_ms);
     if time.is_zero() || time > LONGEST {
         return Err(bad(format!("ttlMs: 1 to {} are allowed", LONGEST.as_millis())));
@@ -127,7 +127,7 @@ fn time(ttl_ms: u64) -> Result<Duration, Refused> {
     Ok(time)
 }
 
-async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Refused> {
+async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
     let Acquired { name: text, owner, ttl_ms } = read(bytes)?;
     let (name, time) = (caller.may(name(&text)?)?, time(ttl_ms)?);
     let owner = Owner::parse(&owner)
@@ -136,20 +136,23 @@ async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Refu
         Ok(token) => Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms})),
         Err(Failure::Exists { .. }) => {
             let owner = lock::owner(&app.node, &name);
-            Err(Refused::Told(StatusCode::CONFLICT, json!({"error": "it is held", "owner": owner})))
+            Err(LockRefusal::Told(
+                StatusCode::CONFLICT,
+                json!({"error": "it is held", "owner": owner}),
+            ))
         }
         Err(failure) => Err(failure.into()),
     }
 }
 
-async fn renew(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Refused> {
+async fn renew(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
     let Renewed { name: text, token, ttl_ms } = read(bytes)?;
     let (name, time) = (caller.may(name(&text)?)?, time(ttl_ms)?);
     lock::renew(&app.node, &name, Revision(token), time, app.deadline()).await?;
     Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms}))
 }
 
-async fn release(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Refused> {
+async fn release(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
     let Released { name: text, token } = read(bytes)?;
     lock::release(&app.node, &caller.may(name(&text)?)?, Revision(token), app.deadline()).await?;
     Ok(json!({"name": text}))

@@ -19,7 +19,7 @@ use super::response::{
 use super::{body, caller, credentials};
 use crate::access::{Caller, Credentials, LoggedIn, NO_TOKEN, Stance};
 use crate::app::App;
-use crate::audit::{Event, Outcome};
+use crate::audit::{AuditEvent, Outcome};
 use crate::text::pairs::Pairs;
 
 /// Seconds after which those log in again who got no token: by then they may be known.
@@ -27,7 +27,7 @@ const AGAIN_AFTER: u64 = 600;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told<'a> {
+struct LoginBody<'a> {
     access_token: &'a str,
     token_ttl: u64,
     global_admin: bool,
@@ -109,11 +109,11 @@ fn note(app: &App, peer: IpAddr, head: &Parts, name: &str, is_known: bool) {
         Stance::Starting | Stance::Enforcing => Outcome::Refused,
     };
     let (action, resource) = ("login".to_owned(), name.to_owned());
-    app.audit.note(Event { actor, action, resource, outcome });
+    app.audit.note(AuditEvent { actor, action, resource, outcome });
 }
 
 fn told(username: &str, access_token: &str, token_ttl: u64, global_admin: bool) -> Response {
-    let told = Told { access_token, token_ttl, global_admin, username };
+    let told = LoginBody { access_token, token_ttl, global_admin, username };
     let mut response = json(StatusCode::OK, &PLAIN_JSON, &told);
     if let Ok(token) = HeaderValue::try_from(format!("Bearer {access_token}")) {
         response.headers_mut().insert(AUTHORIZATION, token);

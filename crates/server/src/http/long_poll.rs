@@ -14,7 +14,7 @@ const LINE: char = '\u{1}';
 
 /// What one line asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Line<'a> {
+pub(crate) struct ListenLine<'a> {
     /// First word.
     pub(crate) data_id: &'a str,
     /// Second word.
@@ -72,12 +72,12 @@ fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidProbe> {
 }
 
 /// The lines as the controller reads them. Text after the last line end is ignored.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, InvalidProbe>> {
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = Result<ListenLine<'_>, InvalidProbe>> {
     let ended = text.rsplit_once(LINE).map(|(ended, _)| ended.split(LINE));
     ended.into_iter().flatten().map(line)
 }
 
-fn line(text: &str) -> Result<Line<'_>, InvalidProbe> {
+fn line(text: &str) -> Result<ListenLine<'_>, InvalidProbe> {
     let mut words = text.split(WORD);
     let (Some(data_id), Some(group), Some(md5)) = (words.next(), words.next(), words.next()) else {
         return Err(InvalidProbe);
@@ -86,7 +86,7 @@ fn line(text: &str) -> Result<Line<'_>, InvalidProbe> {
     if words.next().is_some() {
         return Err(InvalidProbe);
     }
-    Ok(Line { data_id, group, md5, tenant })
+    Ok(ListenLine { data_id, group, md5, tenant })
 }
 
 /// Appends one changed key to an answer. `tenant` is there when the client named one.
@@ -109,7 +109,7 @@ pub(crate) fn fuzz_probe(bytes: &[u8]) {
     let Ok(text) = decode_again(parameter) else { return };
     let checked: Result<Vec<_>, _> = checked_lines(&text).collect();
     let Ok(lines) = lines(&text).collect::<Result<Vec<_>, _>>() else { return };
-    let words = |line: &Line<'_>| {
+    let words = |line: &ListenLine<'_>| {
         let tenant =
             if line.tenant.is_empty() { String::new() } else { format!("{WORD}{}", line.tenant) };
         format!("{}{WORD}{}{WORD}{}{tenant}", line.data_id, line.group, line.md5)
@@ -136,7 +136,7 @@ mod tests {
 
     fn check(text: &str, want: Result<&[(&str, &str, &str, &str)], InvalidProbe>) {
         let text = seen(text);
-        let words = |Line { data_id, group, md5, tenant }| (data_id, group, md5, tenant);
+        let words = |ListenLine { data_id, group, md5, tenant }| (data_id, group, md5, tenant);
         let got: Result<Vec<_>, _> = lines(&text).map(|line| line.map(words)).collect();
         assert_eq!(got, want.map(<[_]>::to_vec), "{text:?}");
     }

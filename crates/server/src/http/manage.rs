@@ -29,9 +29,9 @@ use self::routes::{by_parameters, form_of_v1};
 use super::body::{self, Whole};
 use super::client::{Client, ONLY_HERE};
 use super::envelope::{Code, Dialect, Trouble};
-use super::options::{self, NO_DRY_RUN, Unreadable, is_dry_run};
+use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{Response, malformed, stamp};
-use super::subject::Subject;
+use super::subject::AuditSubject;
 use super::v1::gone;
 use super::{caller, check};
 use crate::access::{Allowed, Doing};
@@ -63,7 +63,7 @@ pub(crate) fn of_form(head: &Parts, whole: &Whole) -> Option<ConfigRoute> {
 }
 
 /// A request of the administration, whole.
-pub(crate) struct Request {
+pub(crate) struct ManageRequest {
     app: App,
     dialect: Dialect,
     what: ConfigOperation,
@@ -140,18 +140,18 @@ async fn answer_whole(
     whole: Whole,
 ) -> Response {
     let ConfigRoute { dialect, what } = asked;
-    let subject = Subject::of(&client, &head, &whole.bytes);
-    let request = Request { app: app.clone(), dialect, what, client, head, whole };
+    let subject = AuditSubject::of(&client, &head, &whole.bytes);
+    let request = ManageRequest { app: app.clone(), dialect, what, client, head, whole };
     let mut response = match request.run().await {
         Ok(response) => response,
         Err(trouble) => trouble.write(dialect),
     };
-    Subject::tell(subject, &mut response);
+    AuditSubject::tell(subject, &mut response);
     stamp(response.headers_mut(), app.node.store().revision());
     response
 }
 
-impl Request {
+impl ManageRequest {
     async fn run(self) -> Result<Response, Trouble> {
         // A publish can do it, and an import looks when it reads its file.
         let can_be_dry = matches!(self.what, ConfigOperation::Publish | ConfigOperation::Import);
@@ -217,8 +217,8 @@ impl Request {
         let freshness = {
             let pairs = self.pairs()?;
             options::freshness(&pairs).map_err(|why| match why {
-                Unreadable::Malformed(why) => Trouble::from(malformed(why)),
-                Unreadable::Value(text) => Trouble::invalid(text),
+                InvalidOption::Malformed(why) => Trouble::from(malformed(why)),
+                InvalidOption::Value(text) => Trouble::invalid(text),
             })?
         };
         Ok(await_freshness(&self.app.node, freshness, self.app.deadline()).await?)

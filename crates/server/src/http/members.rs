@@ -45,7 +45,7 @@ pub(crate) enum MembersRoute {
 /// Answers without waiting.
 pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &str)) -> Response {
     let (method, path, query) = request;
-    let filter = match Filter::parse(query) {
+    let filter = match MemberFilter::parse(query) {
         Ok(filter) => filter,
         Err(why) => return *malformed(why),
     };
@@ -69,7 +69,7 @@ pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &s
         }
         MembersRoute::ChangeV1 => {
             let message = Some(not_allowed(below_context(path)));
-            let body = RestResult { code: 405, message, data: (), no_right: false };
+            let body = MembersEnvelope { code: 405, message, data: (), no_right: false };
             NotDone::tell(json(StatusCode::OK, &PLAIN_JSON, &body))
         }
         MembersRoute::Change => {
@@ -90,7 +90,7 @@ fn not_allowed(what: &str) -> String {
 }
 
 fn old(data: impl Serialize) -> Response {
-    let body = RestResult { code: 200, message: None, data, no_right: false };
+    let body = MembersEnvelope { code: 200, message: None, data, no_right: false };
     json(StatusCode::OK, &PLAIN_JSON, &body)
 }
 
@@ -99,7 +99,7 @@ fn new(data: impl Serialize) -> Response {
 }
 
 /// This node, member or not.
-fn this(status: &Status) -> Member {
+fn this(status: &Status) -> NacosMember {
     let mine = list(status).into_iter().find(|member| member.address == status.me.http);
     mine.unwrap_or_else(|| {
         let alone = MemberStatus {
@@ -116,13 +116,13 @@ fn this(status: &Status) -> Member {
     })
 }
 
-fn begin_with(status: &Status, keyword: &str) -> Vec<Member> {
+fn begin_with(status: &Status, keyword: &str) -> Vec<NacosMember> {
     let members = list(status).into_iter();
     members.filter(|member| member.address.starts_with(keyword)).collect()
 }
 
 /// Those whose address begins so and whose state is this one.
-fn filtered(status: &Status, filter: &Filter) -> Response {
+fn filtered(status: &Status, filter: &MemberFilter) -> Response {
     let state = match filter.state.as_deref().map(known_state) {
         None => None,
         Some(Some(state)) => Some(state),
@@ -137,13 +137,13 @@ fn filtered(status: &Status, filter: &Filter) -> Response {
     new(members)
 }
 
-struct Filter {
+struct MemberFilter {
     address: String,
     keyword: String,
     state: Option<String>,
 }
 
-impl Filter {
+impl MemberFilter {
     fn parse(query: &str) -> Result<Self, Malformed> {
         let pairs = Pairs::parse(query, Form::None)?;
         let text = |name| pairs.first(name).map(|text| text.unwrap_or_default().trim().to_owned());
@@ -160,7 +160,7 @@ const UP: &str = "UP";
 /// The envelope of v1.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct RestResult<T> {
+struct MembersEnvelope<T> {
     code: u32,
     message: Option<String>,
     data: T,
@@ -178,7 +178,7 @@ struct Envelope<'a, T> {
 /// A member in the order of the reference.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Member {
+pub(super) struct NacosMember {
     ip: String,
     port: u16,
     state: &'static str,
@@ -264,19 +264,19 @@ fn group(status: &Status) -> RaftGroup {
 }
 
 /// All of them, by address.
-pub(super) fn list(status: &Status) -> Vec<Member> {
+pub(super) fn list(status: &Status) -> Vec<NacosMember> {
     let group = group(status);
-    let mut members: Vec<Member> =
+    let mut members: Vec<NacosMember> =
         status.members.iter().map(|member| describe(member, &group)).collect();
     members.sort_by(|one, other| one.address.cmp(&other.address));
     members
 }
 
-fn describe(member: &MemberStatus, group: &RaftGroup) -> Member {
+fn describe(member: &MemberStatus, group: &RaftGroup) -> NacosMember {
     let address = member.member.http.clone();
     let (ip, port) = address.rsplit_once(':').unwrap_or((&address, ""));
     let raft_port = member.member.peer.rsplit_once(':').map_or("", |(_, port)| port).to_owned();
-    Member {
+    NacosMember {
         ip: ip.to_owned(),
         port: port.parse().unwrap_or_default(),
         state: if member.is_reachable { UP } else { "DOWN" },

@@ -31,17 +31,17 @@ use super::caller;
 use super::client::{Client, ONLY_HERE};
 use super::envelope::{Code, Dialect, Trouble, success};
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
-use super::subject::Subject;
+use super::subject::AuditSubject;
 use super::v1::gone;
 use crate::access::{Allowed, Doing};
 use crate::app::App;
-use crate::operations::naming::{Code as Fault, Unfit};
+use crate::operations::naming::{NamingCode, NamingError};
 use crate::operations::waited::IsWaited;
 use crate::parameters::naming::METADATA_OVER_HTTP;
 use crate::text::pairs::Pairs;
 
 /// A request about services.
-pub(crate) struct Request {
+pub(crate) struct NamingRequest {
     app: App,
     asked: NamingRoute,
     client: Client,
@@ -50,21 +50,23 @@ pub(crate) struct Request {
 }
 
 /// A code of naming, as the envelope writes it.
-fn code(code: Fault) -> Code {
+fn code(code: NamingCode) -> Code {
     let (number, text) = code.row();
     Code(number, text)
 }
 
-impl From<Unfit> for Trouble {
-    fn from(unfit: Unfit) -> Self {
+impl From<NamingError> for Trouble {
+    fn from(unfit: NamingError) -> Self {
         match unfit {
-            Unfit::Refused { status, code, text } => Self::Known(status, self::code(code), text),
-            Unfit::Failed(failure) => Self::Failed(failure),
+            NamingError::Refused { status, code, text } => {
+                Self::Known(status, self::code(code), text)
+            }
+            NamingError::Failed(failure) => Self::Failed(failure),
         }
     }
 }
 
-impl Request {
+impl NamingRequest {
     pub(crate) fn new(app: App, client: Client, asked: NamingRoute, head: Parts) -> Self {
         Self { app, asked, client, head, whole: Whole::default() }
     }
@@ -100,8 +102,8 @@ impl Request {
         let request = Arc::new(self);
         let answered = Self::run(&request).await;
         let mut response = answered.unwrap_or_else(|trouble| request.write(trouble));
-        let subject = Subject::of(&request.client, &request.head, &request.whole.bytes);
-        Subject::tell(subject, &mut response);
+        let subject = AuditSubject::of(&request.client, &request.head, &request.whole.bytes);
+        AuditSubject::tell(subject, &mut response);
         response
     }
 

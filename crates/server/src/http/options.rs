@@ -13,7 +13,7 @@ use quorate_core::kind::gray::Rule;
 use quorate_core::time::Revision;
 
 use crate::operations::config::{self, Freshness};
-use crate::operations::listeners::{Reached, Share, Wait};
+use crate::operations::listeners::{ListenerShare, Reached, Wait};
 use crate::text::pairs::{Malformed, Pairs};
 
 static BETA_IPS: HeaderName = HeaderName::from_static("betaips");
@@ -30,20 +30,20 @@ pub(crate) const NO_DRY_RUN: &str =
     "dry-run tells what the publish of one configuration would do: nothing was done";
 
 /// How new what a request reads must be: `consistency`, `min-revision`.
-pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, Unreadable> {
+pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
     let linearizable = match pairs.first("consistency")?.as_deref() {
         None | Some("local") => false,
         Some("linearizable") => true,
         Some(other) => {
             let text = format!("invalid consistency : {other}, allowed are local, linearizable");
-            return Err(Unreadable::Value(text));
+            return Err(InvalidOption::Value(text));
         }
     };
     let at_least = match pairs.first("min-revision")? {
         None => None,
         Some(text) => match text.parse() {
             Ok(revision) => Some(Revision(revision)),
-            Err(_) => return Err(Unreadable::Value(format!("invalid min-revision : {text}"))),
+            Err(_) => return Err(InvalidOption::Value(format!("invalid min-revision : {text}"))),
         },
     };
     Ok(match (linearizable, at_least) {
@@ -71,25 +71,25 @@ pub(crate) struct Options {
 
 /// Why options cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub(crate) enum InvalidOption {
     Malformed(Malformed),
     Value(String),
 }
 
-impl From<Malformed> for Unreadable {
+impl From<Malformed> for InvalidOption {
     fn from(malformed: Malformed) -> Self {
         Self::Malformed(malformed)
     }
 }
 
 impl Options {
-    pub(crate) fn read(pairs: &Pairs<'_>) -> Result<Self, Unreadable> {
+    pub(crate) fn read(pairs: &Pairs<'_>) -> Result<Self, InvalidOption> {
         let wrong =
-            |name: &str, value: &str| Unreadable::Value(format!("invalid {name} : {value}"));
+            |name: &str, value: &str| InvalidOption::Value(format!("invalid {name} : {value}"));
         let wait = match pairs.first("wait-for-listeners")? {
             None => None,
             Some(text) => {
-                let share = Share::parse(text.trim());
+                let share = ListenerShare::parse(text.trim());
                 let share = share.ok_or_else(|| wrong("wait-for-listeners", &text))?;
                 let (default, most) = WAIT_MS;
                 let at_most = match pairs.first("wait-timeout-ms")? {
@@ -160,7 +160,10 @@ mod tests {
     fn options_are_read_or_refused() {
         let read = |query| Options::read(&Pairs::parse(query, Form::None).unwrap());
         let wait = |text, ms| {
-            Some(Wait { share: Share::parse(text).unwrap(), at_most: Duration::from_millis(ms) })
+            Some(Wait {
+                share: ListenerShare::parse(text).unwrap(),
+                at_most: Duration::from_millis(ms),
+            })
         };
         for (query, want) in [
             ("", Options::default()),
@@ -182,7 +185,7 @@ mod tests {
             "wait-for-listeners=all&wait-timeout-ms=0",
             "wait-for-listeners=all&wait-timeout-ms=60001",
         ] {
-            assert!(matches!(read(query), Err(Unreadable::Value(_))), "{query}");
+            assert!(matches!(read(query), Err(InvalidOption::Value(_))), "{query}");
         }
     }
 }

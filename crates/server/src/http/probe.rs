@@ -16,7 +16,7 @@ use crate::text::pairs::Pairs;
 
 /// How a probe is answered: each generation has a form of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum ProbeForm {
     /// A text, and 500 when it is not so.
     Text,
     /// The second envelope, always with 200.
@@ -32,11 +32,11 @@ static PROBLEM: HeaderName = HeaderName::from_static("quorate-problem");
 
 /// Serves, knows how callers are judged, and is close to the leader. What an operator must act on is told, too: in a
 /// header, and where the node is not ready also in the body.
-pub(crate) fn readiness(app: &App, form: Form) -> Response {
+pub(crate) fn readiness(app: &App, form: ProbeForm) -> Response {
     ready_or_not(app.is_ready(), &app.node.problems(), form)
 }
 
-fn ready_or_not(is_ready: bool, problems: &[Problem], form: Form) -> Response {
+fn ready_or_not(is_ready: bool, problems: &[Problem], form: ProbeForm) -> Response {
     let mut response = if is_ready { liveness(form) } else { not_ready(problems, form) };
     for problem in problems {
         response.headers_mut().append(&PROBLEM, value(problem.to_string()));
@@ -44,17 +44,19 @@ fn ready_or_not(is_ready: bool, problems: &[Problem], form: Form) -> Response {
     response
 }
 
-fn not_ready(problems: &[Problem], form: Form) -> Response {
+fn not_ready(problems: &[Problem], form: ProbeForm) -> Response {
     let text = "config not in readiness";
     let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
-    if form == Form::Text {
+    if form == ProbeForm::Text {
         let lines = std::iter::once(text).chain(problems.iter().map(String::as_str));
         let lines: Vec<_> = lines.collect();
         return respond(StatusCode::INTERNAL_SERVER_ERROR, &TEXT, lines.join("\n"));
     }
     let status = match form {
-        Form::Text | Form::Console | Form::Spring => StatusCode::INTERNAL_SERVER_ERROR,
-        Form::Result => StatusCode::OK,
+        ProbeForm::Text | ProbeForm::Console | ProbeForm::Spring => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+        ProbeForm::Result => StatusCode::OK,
     };
     let body = NotReady { code: 30000, message: text, data: (), problems };
     json(status, &PLAIN_JSON, &body)
@@ -77,11 +79,11 @@ pub(crate) fn undecided() -> Response {
 }
 
 /// Runs.
-pub(crate) fn liveness(form: Form) -> Response {
+pub(crate) fn liveness(form: ProbeForm) -> Response {
     match form {
-        Form::Text => respond(StatusCode::OK, &TEXT, "OK"),
-        Form::Result | Form::Console => success("ok"),
-        Form::Spring => bare(json!({"status": "UP"})),
+        ProbeForm::Text => respond(StatusCode::OK, &TEXT, "OK"),
+        ProbeForm::Result | ProbeForm::Console => success("ok"),
+        ProbeForm::Spring => bare(json!({"status": "UP"})),
     }
 }
 
@@ -161,7 +163,7 @@ mod tests {
         let what = "`peers` names nodes of other clusters".to_owned();
         let problems = [Problem { what, todo: "correct it".to_owned() }];
         let told = "`peers` names nodes of other clusters: correct it";
-        let forms = [Form::Text, Form::Result, Form::Console];
+        let forms = [ProbeForm::Text, ProbeForm::Result, ProbeForm::Console];
         for (is_ready, form, status, body) in [
             (true, forms[0], 200, "OK".to_owned()),
             (true, forms[1], 200, r#"{"code":0,"message":"success","data":"ok"}"#.to_owned()),
@@ -182,7 +184,7 @@ mod tests {
                 "{headers:?}"
             );
         }
-        let (status, headers, body) = seen(ready_or_not(false, &[], Form::Console));
+        let (status, headers, body) = seen(ready_or_not(false, &[], ProbeForm::Console));
         let plain = r#"{"code":30000,"message":"config not in readiness","data":null}"#;
         assert_eq!((status, body.as_str()), (500, plain));
         assert!(headers.iter().all(|(name, _)| name != "quorate-problem"));

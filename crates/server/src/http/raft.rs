@@ -41,7 +41,7 @@ struct Peer {
 /// The article's state and, beside it, what this server's operators and tests need.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct State {
+struct RaftStateBody {
     services: u64,
     peers: Vec<Peer>,
     node_id: String,
@@ -95,9 +95,9 @@ fn peers(status: &Status) -> Vec<Peer> {
     peers
 }
 
-fn describe(status: &Status) -> State {
+fn describe(status: &Status) -> RaftStateBody {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    State {
+    RaftStateBody {
         services: 0,
         peers: peers(status),
         node_id: format!("{:016x}", status.id),

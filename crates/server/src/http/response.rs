@@ -74,11 +74,11 @@ pub(crate) fn never_guess(headers: &mut HeaderMap) {
 
 /// Of an answer that has its share.
 #[derive(Clone, Copy)]
-pub(super) struct Counted;
+pub(super) struct HasShare;
 
 /// Lets an answer keep its share of what may be in memory until it is sent.
 pub(crate) fn hold(mut response: Response, share: Share) -> Response {
-    response.extensions_mut().insert(Counted);
+    response.extensions_mut().insert(HasShare);
     response.map(|body| Full::new(share.kept_by(bytes_of(body))))
 }
 

@@ -18,12 +18,12 @@ use super::users::may_here;
 use super::{body, caller};
 use crate::access::records::{Issuer, Mode, Permission};
 use crate::access::rules::is_understood;
-use crate::access::{Busy, LATELY_MS, Refusal, Stance};
+use crate::access::{Busy, LATELY_MS, RefusalSummary, Stance};
 use crate::app::App;
 use crate::ask::{Question, ask_all, ask_and_count};
 use crate::audit::Actor;
 use crate::clock;
-use crate::operations::access::{self, Unfit};
+use crate::operations::access::{self, EditError};
 use crate::operations::import::{self, Import};
 use crate::operations::{issuers, judging};
 use crate::text::date::iso8601;
@@ -49,7 +49,7 @@ const WITH_USES: &str = "uses=true";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
-enum Change {
+enum AccessChange {
     Mode {
         mode: Mode,
         /// Although somebody will be refused.
@@ -149,14 +149,14 @@ where
         }
         RightsRoute::Change => match serde_json::from_slice(&whole.bytes) {
             Ok(wanted) => change(&app, &caller::actor(&app, &client, &head.headers), wanted).await,
-            Err(error) => Err(Unfit::Refused(error.to_string())),
+            Err(error) => Err(EditError::Refused(error.to_string())),
         },
     };
     match done {
         Ok(body) => answer_json(StatusCode::OK, &PLAIN_JSON, &body),
-        Err(Unfit::Refused(text)) => error_page(StatusCode::CONFLICT, &text, path),
-        Err(Unfit::Busy) => *Refused::from(Busy),
-        Err(Unfit::Failed(failure)) => {
+        Err(EditError::Refused(text)) => error_page(StatusCode::CONFLICT, &text, path),
+        Err(EditError::Busy) => *Refused::from(Busy),
+        Err(EditError::Failed(failure)) => {
             let text = failure.text().unwrap_or_else(|| failure.to_string());
             error_page(failure.status(), &text, path)
         }
@@ -177,7 +177,7 @@ async fn uses(app: &App) -> BTreeMap<String, u64> {
 
 async fn list(app: &App, with_uses: bool) -> Value {
     let uses = if with_uses { uses(app).await } else { BTreeMap::new() };
-    let access::Listed { mode, users, roles, tokens } = access::list(&app.node);
+    let access::AccessRecords { mode, users, roles, tokens } = access::list(&app.node);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
     let passwords: BTreeSet<&str> = passwords.map(|(_, token)| &*token.user).collect();
     let now = clock::unix_ms();
@@ -230,81 +230,82 @@ async fn list(app: &App, with_uses: bool) -> Value {
 }
 
 /// Who was refused, or would have been, at all nodes that answer: the latest first; and how many did not.
-async fn refusals(app: &App) -> (Vec<Refusal>, usize) {
+async fn refusals(app: &App) -> (Vec<RefusalSummary>, usize) {
     let until = Some(Instant::now() + PATIENCE);
     let (answers, silent) = ask_and_count(&app.node, Question::Refusals, until).await;
-    let mut all: Vec<Refusal> = answers.into_iter().flat_map(|it: Vec<Refusal>| it).collect();
+    let mut all: Vec<RefusalSummary> =
+        answers.into_iter().flat_map(|it: Vec<RefusalSummary>| it).collect();
     all.sort_by_key(|refusal| std::cmp::Reverse(refusal.last_ms));
     (all, silent)
 }
 
-async fn change(app: &App, actor: &Actor, wanted: Change) -> Result<Value, Unfit> {
+async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value, EditError> {
     let edit = app.edit(actor);
     let (mut secret, mut strange) = (None, Vec::new());
     // What is to be taken away may have been misspelt.
     let mut is_done = true;
     match wanted {
-        Change::Mode { mode, anyway } => {
+        AccessChange::Mode { mode, anyway } => {
             if mode == Mode::Enforce && !app.access.has_common_tokens() {
                 let text = "the nodes share no secret, so none would take the tokens of another: give \
                             them a cluster_secret_file first";
-                return Err(Unfit::Refused(text.to_owned()));
+                return Err(EditError::Refused(text.to_owned()));
             }
             if mode == Mode::Enforce && !anyway {
                 check_refusals(app).await?;
             }
             judging::set_mode(edit, mode, false).await?;
         }
-        Change::AddUser { name, password, is_admin } => {
+        AccessChange::AddUser { name, password, is_admin } => {
             access::create_user(edit, &name, password.as_deref(), is_admin).await?;
             if password.is_none() {
                 secret = Some(access::create_token(edit, &name, None, None).await?);
             }
         }
-        Change::RemoveUser { name } => is_done = access::remove_user(edit, &name).await?,
-        Change::SetPassword { name, password, overlap_seconds } => {
+        AccessChange::RemoveUser { name } => is_done = access::remove_user(edit, &name).await?,
+        AccessChange::SetPassword { name, password, overlap_seconds } => {
             let (password, overlap) = (password.as_deref(), Duration::from_secs(overlap_seconds));
             secret = access::set_password(edit, &name, password, overlap).await?;
         }
-        Change::SetDisabled { name, is_disabled } => {
+        AccessChange::SetDisabled { name, is_disabled } => {
             access::set_disabled(edit, &name, is_disabled).await?;
         }
-        Change::Bind { role, name } => access::bind(edit, &role, &name).await?,
-        Change::Unbind { role, name } => {
+        AccessChange::Bind { role, name } => access::bind(edit, &role, &name).await?,
+        AccessChange::Unbind { role, name } => {
             is_done = access::unbind(edit, &role, name.as_deref()).await?;
         }
-        Change::Grant { role, resource, action } => {
+        AccessChange::Grant { role, resource, action } => {
             if !is_understood(&resource) {
-                return Err(Unfit::Refused(format!(
+                return Err(EditError::Refused(format!(
                     "{resource} grants nothing: write NAMESPACE:GROUP:config/NAME, with naming or \
                      lock for config and * for any characters, or cluster/AREA"
                 )));
             }
             access::grant(edit, &role, &Permission { resource, action }).await?;
         }
-        Change::Revoke { role, resource, action } => {
+        AccessChange::Revoke { role, resource, action } => {
             is_done = access::revoke(edit, &role, &Permission { resource, action }).await?;
         }
-        Change::AddToken { name, roles, seconds } => {
+        AccessChange::AddToken { name, roles, seconds } => {
             let lifetime = Some(Duration::from_secs(seconds));
             strange = access::strange_roles(&app.node, &name, &roles.clone().unwrap_or_default());
             secret = Some(access::create_token(edit, &name, roles, lifetime).await?);
         }
-        Change::RevokeToken { id } => is_done = access::revoke_token(edit, &id).await?,
-        Change::RotateKeys => judging::rotate_keys(edit).await?,
-        Change::AddIssuer { name, url, audience, claims, roles, is_for_login, scopes } => {
+        AccessChange::RevokeToken { id } => is_done = access::revoke_token(edit, &id).await?,
+        AccessChange::RotateKeys => judging::rotate_keys(edit).await?,
+        AccessChange::AddIssuer { name, url, audience, claims, roles, is_for_login, scopes } => {
             let count = claims.len();
             let claims: BTreeMap<_, _> = claims.into_iter().collect();
             if claims.len() < count {
                 let text =
                     "one pattern for each claim is allowed: add another issuer for the other";
-                return Err(Unfit::Refused(text.to_owned()));
+                return Err(EditError::Refused(text.to_owned()));
             }
             let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes };
             issuers::add(edit, &name, &issuer).await?;
         }
-        Change::RemoveIssuer { name } => is_done = issuers::remove(edit, &name).await?,
-        Change::Import(wanted) => return Ok(json!(import::import(edit, &wanted).await?)),
+        AccessChange::RemoveIssuer { name } => is_done = issuers::remove(edit, &name).await?,
+        AccessChange::Import(wanted) => return Ok(json!(import::import(edit, &wanted).await?)),
     }
     let mut done = json!({"done": is_done, "secret": secret});
     if !strange.is_empty()
@@ -316,16 +317,16 @@ async fn change(app: &App, actor: &Actor, wanted: Change) -> Result<Value, Unfit
 }
 
 /// Rights are switched on when nobody would be cut off by it.
-async fn check_refusals(app: &App) -> Result<(), Unfit> {
+async fn check_refusals(app: &App) -> Result<(), EditError> {
     if !access::has_admin(&app.node) {
         let text = "there is no administrator yet: quorate user add nacos --admin";
-        return Err(Unfit::Refused(text.to_owned()));
+        return Err(EditError::Refused(text.to_owned()));
     }
     let stance = app.access.stance();
     if stance == Stance::Enforcing {
         return Ok(());
     }
-    let refused = |why: &str| Err(Unfit::Refused(format!("{why}, or add --anyway")));
+    let refused = |why: &str| Err(EditError::Refused(format!("{why}, or add --anyway")));
     if stance == Stance::Open {
         return refused(
             "nobody knows who would be refused: quorate auth observe notes it for a while",
@@ -338,13 +339,13 @@ async fn check_refusals(app: &App) -> Result<(), Unfit> {
             "a node does not say whom it would have refused: ask again when it answers",
         );
     }
-    let is_late = |refusal: &&Refusal| now.saturating_sub(refusal.last_ms) < LATELY_MS;
-    let lately: Vec<&Refusal> = all.iter().filter(is_late).collect();
+    let is_late = |refusal: &&RefusalSummary| now.saturating_sub(refusal.last_ms) < LATELY_MS;
+    let lately: Vec<&RefusalSummary> = all.iter().filter(is_late).collect();
     if lately.is_empty() {
         return Ok(());
     }
     let mut text = "within a day would have been refused:".to_owned();
-    for Refusal { user, address, client, resource, action, last_ms, .. } in
+    for RefusalSummary { user, address, client, resource, action, last_ms, .. } in
         lately.iter().take(SHOWN)
     {
         let (who, last) = ([&**user, address, client].join(" "), iso8601(*last_ms));
@@ -353,7 +354,7 @@ async fn check_refusals(app: &App) -> Result<(), Unfit> {
     if let Some(more) = lately.len().checked_sub(SHOWN).filter(|more| *more > 0) {
         text.push_str(&format!("\n  and {more} more: quorate auth refusals"));
     }
-    Err(Unfit::Refused(format!(
+    Err(EditError::Refused(format!(
         "{text}\nlet them in, or add --anyway: also if none has come since they were let in"
     )))
 }

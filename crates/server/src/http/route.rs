@@ -13,7 +13,7 @@ use super::manage;
 use super::manage::ConfigRoute;
 use super::members::MembersRoute;
 use super::naming::{NamingOperation, NamingRoute};
-use super::probe::Form;
+use super::probe::ProbeForm;
 use super::rights::RightsRoute;
 use super::users::UsersRoute;
 #[cfg(test)]
@@ -45,9 +45,9 @@ pub(crate) enum Route {
     /// `GET /nacos/prometheus` and below it
     Targets,
     /// `GET /nacos/v1/console/health/readiness` and its sisters
-    Readiness(Form),
+    Readiness(ProbeForm),
     /// `GET /nacos/v1/console/health/liveness` and its sisters
-    Liveness(Form),
+    Liveness(ProbeForm),
     /// `GET /nacos/v1/console/server/state` and its sisters; whether it comes in an envelope.
     ServerState(bool),
     /// `GET /nacos/`, where the reference had its console: what scripts take for a sign of life.

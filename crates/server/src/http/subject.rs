@@ -41,9 +41,9 @@ const NAMES: [&str; 26] = [
 
 /// It travels with the answer.
 #[derive(Clone)]
-pub(super) struct Subject(String);
+pub(super) struct AuditSubject(String);
 
-impl Subject {
+impl AuditSubject {
     /// By the parameters; `None`: it is not noted.
     pub(super) fn of(client: &Client, head: &Parts, bytes: &[u8]) -> Option<Self> {
         if !client.is_noted {

@@ -19,14 +19,14 @@ use super::route::Route;
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) method: Method,
-    pub(super) place: Place,
+    pub(super) place: PathRoot,
     pub(super) path: &'static str,
     pub(super) route: Route,
 }
 
 /// Where a path begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum PathRoot {
     /// Below the context path.
     Context,
     /// There and below the root: the console has a port of its own in the reference, and probes need not
@@ -43,7 +43,7 @@ pub(super) fn rows() -> impl Iterator<Item = &'static Row> {
 
 macro_rules! named {
     ($($place:ident $path:literal $route:expr;)*) => {
-        &[$(Row { method: Method::GET, place: Place::$place, path: $path, route: $route }),*]
+        &[$(Row { method: Method::GET, place: PathRoot::$place, path: $path, route: $route }),*]
     };
 }
 
@@ -68,8 +68,8 @@ struct Methods {
 static PATHS: LazyLock<HashMap<String, Methods>> = LazyLock::new(|| {
     let mut paths: HashMap<String, Methods> = HashMap::new();
     for Row { method, place, path, route } in rows() {
-        let below = (*place != Place::Root).then(|| format!("{USUAL}{path}"));
-        let root = (*place != Place::Context).then(|| (*path).to_owned());
+        let below = (*place != PathRoot::Root).then(|| format!("{USUAL}{path}"));
+        let root = (*place != PathRoot::Context).then(|| (*path).to_owned());
         for path in below.into_iter().chain(root) {
             let methods = paths.entry(path).or_default();
             if !methods.names.is_empty() {
@@ -108,7 +108,7 @@ const fn unknown_of_v1() -> Route {
 fn with_names(method: &Method, path: &str) -> Route {
     let below = path.strip_prefix(USUAL);
     let is_it = |row: &&Row| {
-        let path = if row.place == Place::Root { Some(path) } else { below };
+        let path = if row.place == PathRoot::Root { Some(path) } else { below };
         path.is_some_and(|path| fits(row.path, path))
     };
     match NAMED.iter().find(is_it) {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::http::manage::{ConfigOperation, ConfigRoute};
     use crate::http::needs;
-    use crate::http::probe::Form;
+    use crate::http::probe::ProbeForm;
 
     /// A row for each path: its methods, what they do, and the setting that switches them off.
     fn listed() -> String {
@@ -145,9 +145,9 @@ mod tests {
         all.sort_by_key(|row| row.path);
         for row in all {
             let place = match row.place {
-                Place::Context => "",
-                Place::Both => " ¹",
-                Place::Root => " ²",
+                PathRoot::Context => "",
+                PathRoot::Both => " ¹",
+                PathRoot::Root => " ²",
             };
             let switch = row.route.switch().map_or("", |(by, _)| by.key());
             let need = needs::tests::shown(needs::of(row.route));
@@ -220,8 +220,8 @@ route with a setting is answered 410 when that is `false`. Paths are below the c
             (Method::GET, "/v1/ns/raft/datum", Route::RaftDatum),
             (Method::POST, "/v1/ns/raft/datum", Route::WrongMethod("GET")),
             (Method::GET, "/metrics", Route::Metrics),
-            (Method::GET, "/nacos/v1/console/health/readiness", Route::Readiness(Form::Text)),
-            (Method::GET, "/v3/console/health/readiness", Route::Readiness(Form::Console)),
+            (Method::GET, "/nacos/v1/console/health/readiness", Route::Readiness(ProbeForm::Text)),
+            (Method::GET, "/v3/console/health/readiness", Route::Readiness(ProbeForm::Console)),
             (Method::POST, "/nacos/v1/auth/users/login", Route::Login),
             (Method::GET, "/nacos/v1/auth/login", Route::WrongMethod("POST")),
             (Method::GET, "/nacos/prometheus/namespaceId/a/service/b", Route::Targets),

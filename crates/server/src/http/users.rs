@@ -18,7 +18,7 @@ use crate::access::records::Permission;
 use crate::access::tokens::random_text;
 use crate::app::App;
 use crate::operations::Page;
-use crate::operations::access::{self, ADMIN_ROLE, FIRST, Listed, Unfit};
+use crate::operations::access::{self, ADMIN_ROLE, AccessRecords, EditError, FIRST};
 use crate::text::pairs::Pairs;
 use crate::text::pattern::covers;
 
@@ -56,12 +56,14 @@ impl UsersRoute {
     }
 }
 
-impl From<Unfit> for Trouble {
-    fn from(unfit: Unfit) -> Self {
+impl From<EditError> for Trouble {
+    fn from(unfit: EditError) -> Self {
         match unfit {
-            Unfit::Refused(text) => Self::Written(Box::new(caused(StatusCode::BAD_REQUEST, &text))),
-            Unfit::Busy => Self::Written(crate::access::Busy.into()),
-            Unfit::Failed(failure) => Self::Failed(failure),
+            EditError::Refused(text) => {
+                Self::Written(Box::new(caused(StatusCode::BAD_REQUEST, &text)))
+            }
+            EditError::Busy => Self::Written(crate::access::Busy.into()),
+            EditError::Failed(failure) => Self::Failed(failure),
         }
     }
 }
@@ -285,7 +287,7 @@ fn listed(
 }
 
 /// Who has which role, administrators among them.
-fn roles(all: &Listed) -> impl Iterator<Item = (&str, &str)> {
+fn roles(all: &AccessRecords) -> impl Iterator<Item = (&str, &str)> {
     all.users.iter().flat_map(|(name, user)| {
         let admin = user.is_admin.then_some(ADMIN_ROLE);
         admin.into_iter().chain(user.roles.iter().map(String::as_str)).map(|role| (role, &**name))

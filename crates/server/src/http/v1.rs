@@ -25,7 +25,7 @@ use quorate_core::time::Revision;
 pub(crate) use self::publish::publish;
 use super::client::Client;
 use super::manage;
-use super::options::{self, NO_DRY_RUN, Unreadable, is_dry_run};
+use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{
     JSON, Refused, Response, TEXT, failed, forbid_caching, invalid, malformed, missing,
     never_guess, respond, stamp, value,
@@ -95,8 +95,8 @@ pub(crate) fn freshness_of(head: &Parts) -> Result<Freshness, Refused> {
 
 fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, Refused> {
     options::freshness(pairs).map_err(|why| match why {
-        Unreadable::Malformed(why) => malformed(why),
-        Unreadable::Value(text) => invalid(&text),
+        InvalidOption::Malformed(why) => malformed(why),
+        InvalidOption::Value(text) => invalid(&text),
     })
 }
 

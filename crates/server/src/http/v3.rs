@@ -40,7 +40,7 @@ pub(crate) async fn get(app: App, client: Client, head: Parts) -> Response {
 /// What a client sees, in the reference's order.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Found<'a> {
+struct ClientConfigBody<'a> {
     result_code: u16,
     error_code: u16,
     message: Option<&'a str>,
@@ -56,7 +56,7 @@ struct Found<'a> {
 }
 
 fn found(seen: &Seen) -> Response {
-    success(Found {
+    success(ClientConfigBody {
         result_code: 200,
         error_code: 0,
         message: None,

@@ -23,9 +23,9 @@ use serde_json::{Value, json};
 use super::body;
 use super::caller;
 use super::client::Client;
-use super::options::{Unreadable, freshness};
+use super::options::{InvalidOption, freshness};
 use super::response::{PLAIN_JSON, Refused, Response, hold, json as answer_json, stamp};
-use super::subject::Subject;
+use super::subject::AuditSubject;
 use crate::app::{App, NoWalk};
 use crate::budget::{COUNTED_BYTES, Share};
 use crate::failure::Failure;
@@ -76,9 +76,9 @@ where
         Ok(whole) => whole,
         Err(refused) => return *refused,
     };
-    let subject = Subject::of_body(&client, &whole.bytes);
+    let subject = AuditSubject::of_body(&client, &whole.bytes);
     let done = async {
-        let parameters = Parameters::read(&head)?;
+        let parameters = ViewParameters::read(&head)?;
         parameters.await_freshness(&app).await?;
         match asked {
             ViewRoute::Draft => draft::answer(whole).await,
@@ -100,7 +100,7 @@ where
     };
     let answered = done.await.and_then(|body| counted(&app, asked, &body));
     let mut response = answered.unwrap_or_else(|refused| *refused);
-    Subject::tell(subject, &mut response);
+    AuditSubject::tell(subject, &mut response);
     stamp(response.headers_mut(), app.node.store().revision());
     response
 }
@@ -147,12 +147,12 @@ async fn walk<T: Send + 'static>(
 }
 
 /// Those of a request, all of which are in its query.
-struct Parameters<'a>(Pairs<'a>);
+struct ViewParameters<'a>(Pairs<'a>);
 
 /// Separates the parts of a place in a list. No part of a key can hold it.
 const SEPARATOR: char = '~';
 
-impl<'a> Parameters<'a> {
+impl<'a> ViewParameters<'a> {
     fn read(head: &'a Parts) -> Result<Self, Refused> {
         let pairs = Pairs::parse(head.uri.query().unwrap_or_default(), Form::None);
         pairs.map(Self).map_err(malformed)
@@ -160,8 +160,8 @@ impl<'a> Parameters<'a> {
 
     async fn await_freshness(&self, app: &App) -> Result<(), Refused> {
         let wanted = freshness(&self.0).map_err(|why| match why {
-            Unreadable::Malformed(why) => malformed(why),
-            Unreadable::Value(text) => bad(&text),
+            InvalidOption::Malformed(why) => malformed(why),
+            InvalidOption::Value(text) => bad(&text),
         })?;
         let fresh = await_freshness(&app.node, wanted, app.deadline()).await;
         fresh.map_err(|failure| failed(&failure))

@@ -26,7 +26,7 @@ const KEPT_OF_SERVICE: usize = 16;
 
 /// Who reads it: each calls the service in its own way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum InfoForm {
     /// `name` with its group, and `groupName`.
     Http,
     /// `name` alone, and `groupName`.
@@ -128,24 +128,24 @@ struct ServiceInfo<'a> {
 }
 
 /// Writes the list of a service.
-fn write(service: &Service, form: Form, filter: &Filter, cache_millis: u64) -> Bytes {
+fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) -> Bytes {
     let listing = filter.choose(&service.instances, service.threshold());
     let grouped = service.key.grouped();
     let host = |it: &'_ Cow<'_, Instance>| -> Instance { it.as_ref().clone() };
     let chosen: Vec<Instance> = listing.instances.iter().map(host).collect();
-    let has_valid = matches!(form, Form::Old | Form::OldUdp);
-    let is_pushed = matches!(form, Form::Udp | Form::OldUdp);
+    let has_valid = matches!(form, InfoForm::Old | InfoForm::OldUdp);
+    let is_pushed = matches!(form, InfoForm::Udp | InfoForm::OldUdp);
     let host = |it| {
         let host = Host::new(it, &service.key, &grouped, service.is_ephemeral);
         Host { valid: has_valid.then_some(host.healthy), ..host }
     };
     let hosts: Vec<Host<'_>> = chosen.iter().map(host).collect();
-    if form == Form::Hosts {
+    if form == InfoForm::Hosts {
         return serde_json::to_vec(&hosts).map(Bytes::from).unwrap_or_default();
     }
     let info = ServiceInfo {
-        dom: (form == Form::Old).then(|| service.key.name()),
-        name: if form == Form::Grpc { service.key.name() } else { &grouped },
+        dom: (form == InfoForm::Old).then(|| service.key.name()),
+        name: if form == InfoForm::Grpc { service.key.name() } else { &grouped },
         group_name: (!is_pushed).then(|| service.key.group()),
         clusters: &filter.clusters,
         cache_millis,
@@ -153,7 +153,7 @@ fn write(service: &Service, form: Form, filter: &Filter, cache_millis: u64) -> B
         last_ref_time: service.refreshed_ms,
         checksum: "",
         all_ips: false,
-        all_ips_of_2x: (form == Form::Grpc).then_some(false),
+        all_ips_of_2x: (form == InfoForm::Grpc).then_some(false),
         reach_protection_threshold: listing.is_protected && !is_pushed,
         valid: true,
     };
@@ -162,8 +162,8 @@ fn write(service: &Service, form: Form, filter: &Filter, cache_millis: u64) -> B
 }
 
 #[derive(Debug)]
-struct Kept {
-    form: Form,
+struct CachedBody {
+    form: InfoForm,
     filter: Filter,
     /// Of the registry, when it was written.
     changed: u64,
@@ -173,27 +173,27 @@ struct Kept {
 }
 
 #[derive(Debug, Default)]
-struct Held {
-    bodies: HashMap<ServiceKey, Vec<Kept>>,
+struct BodyCache {
+    bodies: HashMap<ServiceKey, Vec<CachedBody>>,
     bytes: usize,
 }
 
 /// The bodies that were written.
 #[derive(Debug, Default)]
-pub(crate) struct Bodies(Mutex<Held>);
+pub(crate) struct Bodies(Mutex<BodyCache>);
 
 impl Bodies {
-    fn get(&self, key: &ServiceKey, wanted: impl Fn(&Kept) -> bool) -> Option<Bytes> {
+    fn get(&self, key: &ServiceKey, wanted: impl Fn(&CachedBody) -> bool) -> Option<Bytes> {
         let held = self.0.lock();
         held.bodies.get(key)?.iter().find(|kept| wanted(kept)).map(|kept| kept.body.clone())
     }
 
-    fn keep(&self, key: &ServiceKey, kept: Kept) {
+    fn keep(&self, key: &ServiceKey, kept: CachedBody) {
         let mut held = self.0.lock();
         if held.bytes > KEPT_BYTES {
-            *held = Held::default();
+            *held = BodyCache::default();
         }
-        let Held { bodies, bytes } = &mut *held;
+        let BodyCache { bodies, bytes } = &mut *held;
         let of_service = match bodies.get_mut(key) {
             Some(of_service) => of_service,
             None => bodies.entry(key.clone()).or_default(),
@@ -219,12 +219,12 @@ impl Naming {
     pub(crate) fn info(
         &self,
         key: &Allowed<Read, ServiceKey>,
-        form: Form,
+        form: InfoForm,
         filter: &Filter,
     ) -> Bytes {
         let (changed, cache_millis) =
             (self.node.naming().last_change(key), self.switches().default_push_cache_millis);
-        let is_it = |kept: &Kept| {
+        let is_it = |kept: &CachedBody| {
             kept.changed == changed
                 && kept.form == form
                 && kept.filter == *filter
@@ -240,7 +240,7 @@ impl Naming {
         if service.exists {
             let (changed, filter, body) = (service.changed, filter.clone(), body.clone());
             let written = Instant::now();
-            let kept = Kept { form, filter, changed, written, cache_millis, body };
+            let kept = CachedBody { form, filter, changed, written, cache_millis, body };
             self.bodies.keep(key, kept);
         }
         body

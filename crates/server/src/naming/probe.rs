@@ -22,11 +22,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::task::TaskTracker;
 
-use self::schedule::{Answer, Schedule};
+use self::schedule::{ProbeResult, Schedule};
 use super::Naming;
 use crate::access::records::{self, Chosen, Mode};
 use crate::operations::naming::agreed::{self, Checker};
-use crate::operations::naming::instances::write_health;
+use crate::operations::naming::health::write_health;
 use crate::operations::naming::switches::Switches;
 
 /// Checks at one time, each with an open file: the others wait for their turn.
@@ -97,14 +97,14 @@ async fn check(
     let members = || naming.node.members().into_iter().map(|(_, member)| member).collect();
     let places = naming.settings.reach.places((&instance.ip, port), do_rights_count, members);
     let place = match timeout(LIMIT, places).await.map_err(std::io::Error::from).flatten() {
-        Ok(places) if places.is_empty() => Err(Answer::NotAsked),
-        Ok(places) => Ok(Place { host: &instance.ip, port, places }),
-        Err(error) if is_own_trouble(&error) => Err(Answer::NotAsked),
-        Err(_) => Err(Answer::Ill),
+        Ok(places) if places.is_empty() => Err(ProbeResult::NotAsked),
+        Ok(places) => Ok(ProbeTarget { host: &instance.ip, port, places }),
+        Err(error) if is_own_trouble(&error) => Err(ProbeResult::NotAsked),
+        Err(_) => Err(ProbeResult::Ill),
     };
-    let is_out_of_reach = matches!(place, Err(Answer::NotAsked));
+    let is_out_of_reach = matches!(place, Err(ProbeResult::NotAsked));
     let (answer, pace) = match &cluster.checker {
-        Checker::None => (Answer::NotAsked, &switches.tcp_health_params),
+        Checker::None => (ProbeResult::NotAsked, &switches.tcp_health_params),
         Checker::Tcp => (tcp(place).await, &switches.tcp_health_params),
         Checker::Http { path, headers, .. } => {
             (http(place, path, headers).await, &switches.http_health_params)
@@ -133,23 +133,23 @@ async fn check(
 }
 
 /// Where an instance is checked.
-struct Place<'a> {
+struct ProbeTarget<'a> {
     /// As it was registered.
     host: &'a str,
     port: u16,
     places: Vec<SocketAddr>,
 }
 
-type Found<'a> = Result<Place<'a>, Answer>;
+type TargetOrResult<'a> = Result<ProbeTarget<'a>, ProbeResult>;
 
-async fn connect(place: &Place<'_>) -> Result<TcpStream, Answer> {
+async fn connect(place: &ProbeTarget<'_>) -> Result<TcpStream, ProbeResult> {
     match timeout(LIMIT, TcpStream::connect(&*place.places)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            Err(Answer::Down)
+            Err(ProbeResult::Down)
         }
-        Ok(Err(error)) if is_own_trouble(&error) => Err(Answer::NotAsked),
-        Ok(Err(_)) | Err(_) => Err(Answer::Ill),
+        Ok(Err(error)) if is_own_trouble(&error) => Err(ProbeResult::NotAsked),
+        Ok(Err(_)) | Err(_) => Err(ProbeResult::Ill),
     }
 }
 
@@ -161,21 +161,21 @@ fn is_own_trouble(error: &std::io::Error) -> bool {
     )
 }
 
-async fn tcp(place: Found<'_>) -> Answer {
+async fn tcp(place: TargetOrResult<'_>) -> ProbeResult {
     match place {
-        Ok(place) => connect(&place).await.map_or_else(|answer| answer, |_| Answer::Well),
+        Ok(place) => connect(&place).await.map_or_else(|answer| answer, |_| ProbeResult::Well),
         Err(answer) => answer,
     }
 }
 
-async fn connected(place: Found<'_>) -> Result<(Place<'_>, TcpStream), Answer> {
+async fn connected(place: TargetOrResult<'_>) -> Result<(ProbeTarget<'_>, TcpStream), ProbeResult> {
     let place = place?;
     let stream = connect(&place).await?;
     Ok((place, stream))
 }
 
 /// 200 is well; 503, 302 and no answer may pass; anything else is down.
-async fn http(place: Found<'_>, path: &str, headers: &str) -> Answer {
+async fn http(place: TargetOrResult<'_>, path: &str, headers: &str) -> ProbeResult {
     let (place, stream) = match connected(place).await {
         Ok(connected) => connected,
         Err(answer) => return answer,
@@ -193,15 +193,19 @@ async fn http(place: Found<'_>, path: &str, headers: &str) -> Answer {
         answer.ok().map(|answer| answer.status().as_u16())
     };
     match timeout(LIMIT, exchange).await.ok().flatten() {
-        Some(200) => Answer::Well,
-        Some(302 | 503) | None => Answer::Ill,
-        Some(_) => Answer::Down,
+        Some(200) => ProbeResult::Well,
+        Some(302 | 503) | None => ProbeResult::Ill,
+        Some(_) => ProbeResult::Down,
     }
 }
 
 /// Headers are separated by `|`, their names and values by `:`.
-fn request(place: &Place<'_>, path: &str, headers: &str) -> Option<Request<Empty<bytes::Bytes>>> {
-    let Place { host, port, .. } = place;
+fn request(
+    place: &ProbeTarget<'_>,
+    path: &str,
+    headers: &str,
+) -> Option<Request<Empty<bytes::Bytes>>> {
+    let ProbeTarget { host, port, .. } = place;
     let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
     let mut request = Request::get(path).body(Empty::new()).ok()?;
     let into = request.headers_mut();
@@ -218,7 +222,7 @@ fn request(place: &Place<'_>, path: &str, headers: &str) -> Option<Request<Empty
     Some(request)
 }
 
-async fn mysql(place: Found<'_>) -> Answer {
+async fn mysql(place: TargetOrResult<'_>) -> ProbeResult {
     match connected(place).await {
         Ok((_, mut stream)) => mysql::ask(&mut stream).await,
         Err(answer) => answer,
@@ -239,14 +243,14 @@ mod tests {
             ("[::1]", "[::1]:80"),
             ("a.example", "a.example:80"),
         ] {
-            let place = Place { host, port: 80, places: Vec::new() };
+            let place = ProbeTarget { host, port: 80, places: Vec::new() };
             assert_eq!(request(&place, "/", "").unwrap().headers()[HOST], want, "{host}");
         }
     }
 
-    fn here(port: u16) -> Found<'static> {
+    fn here(port: u16) -> TargetOrResult<'static> {
         let places = vec![SocketAddr::from(([127, 0, 0, 1], port))];
-        Ok(Place { host: "127.0.0.1", port, places })
+        Ok(ProbeTarget { host: "127.0.0.1", port, places })
     }
 
     #[tokio::test]
@@ -278,7 +282,7 @@ mod tests {
             got
         };
         let ((), got) = tokio::join!(answers, asks);
-        use Answer::{Down, Ill, Well};
+        use ProbeResult::{Down, Ill, Well};
         assert_eq!(got, [Well, Ill, Down, Well, Well]);
         drop(listener);
         assert_eq!(tcp(here(port)).await, Down);
@@ -296,6 +300,6 @@ mod tests {
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
         };
         let ((), got) = tokio::join!(answers, http(here(port), "/ok", ""));
-        assert_eq!(got, Answer::Well);
+        assert_eq!(got, ProbeResult::Well);
     }
 }

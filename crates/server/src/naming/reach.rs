@@ -10,7 +10,7 @@ use tokio::net::lookup_host;
 
 /// What was chosen.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reach {
+pub(crate) struct ProbeReach {
     /// Empty: as follows from the rights.
     pub(crate) networks: Vec<IpNet>,
     /// Whether clients of this machine alone reach this node: then its loopback is theirs.
@@ -53,7 +53,7 @@ async fn is_of_members(place: SocketAddr, members: &[Member]) -> bool {
     false
 }
 
-impl Reach {
+impl ProbeReach {
     /// Whether a check may connect there. Where rights do not count, and nothing was chosen, it may anywhere.
     fn allows(&self, ip: IpAddr, do_rights_count: bool) -> bool {
         let ip = ip.to_canonical();
@@ -103,7 +103,7 @@ mod tests {
 
     #[tokio::test]
     async fn checks_stay_out_of_what_this_machine_alone_reaches() {
-        let reach = |networks: &str, is_on_loopback| Reach {
+        let reach = |networks: &str, is_on_loopback| ProbeReach {
             networks: networks.split_whitespace().map(|it| it.parse().unwrap()).collect(),
             is_on_loopback,
             own_ports: vec![8848],
@@ -132,7 +132,8 @@ mod tests {
 
     #[tokio::test]
     async fn checks_stay_out_of_the_ports_of_nodes() {
-        let reach = Reach { is_on_loopback: true, own_ports: vec![8848], ..Reach::default() };
+        let reach =
+            ProbeReach { is_on_loopback: true, own_ports: vec![8848], ..ProbeReach::default() };
         let member = |host: &str| Member {
             peer: format!("{host}:7848"),
             http: format!("{host}:18848"),

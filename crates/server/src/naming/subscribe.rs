@@ -38,12 +38,12 @@ pub(crate) struct Subscriber {
     pub(crate) clusters: String,
 }
 
-struct Entered {
+struct SubscriberEntry {
     subscriber: Subscriber,
     listener: Arc<dyn Listener>,
 }
 
-impl fmt::Debug for Entered {
+impl fmt::Debug for SubscriberEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.subscriber.fmt(f)
     }
@@ -55,7 +55,7 @@ pub(crate) struct Subscriptions(Mutex<All>);
 
 #[derive(Debug, Default)]
 struct All {
-    services: HashMap<ServiceKey, BTreeMap<String, Entered>>,
+    services: HashMap<ServiceKey, BTreeMap<String, SubscriberEntry>>,
     /// Over all services.
     subscribers: usize,
 }
@@ -74,7 +74,7 @@ impl Subscriptions {
         }
         let of_service = all.services.entry(service.clone()).or_default();
         let client = subscriber.client.clone();
-        let is_new = of_service.insert(client, Entered { subscriber, listener }).is_none();
+        let is_new = of_service.insert(client, SubscriberEntry { subscriber, listener }).is_none();
         all.subscribers += usize::from(is_new);
         true
     }

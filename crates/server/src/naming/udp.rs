@@ -22,9 +22,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::leases::{Leases, List, Step, Who};
+use self::leases::{LeaseStep, LeasedList, Leases, Who};
 use super::Naming;
-use super::info::Form;
+use super::info::InfoForm;
 use super::subscribe::{Listener, Subscriber};
 use crate::access::{Allowed, Read};
 
@@ -41,7 +41,7 @@ const AGAIN: Duration = Duration::from_secs(5);
 
 /// Who asks for a list and wants to be told of changes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct UdpClient<'a> {
     /// The other end of its connection.
     pub(crate) peer: IpAddr,
     /// Where it says that it is (`clientIP`); empty: where its connection comes from.
@@ -58,7 +58,7 @@ pub(crate) struct Asker<'a> {
     pub(crate) is_judged: bool,
 }
 
-impl Asker<'_> {
+impl UdpClient<'_> {
     /// Where it is told. Nobody has datagrams sent to others: the address must be that of its
     /// connection, unless it is a program on this machine, which could send them itself.
     fn address(&self) -> Option<SocketAddr> {
@@ -83,12 +83,12 @@ pub(crate) struct Udp {
 }
 
 /// Listens to a service for one client.
-struct Told {
+struct UdpListener {
     udp: Arc<Udp>,
     who: Who,
 }
 
-impl Listener for Told {
+impl Listener for UdpListener {
     fn service_changed(&self, _: &ServiceKey) {
         self.udp.leases.lock().changed(&self.who, Instant::now());
         self.udp.sooner.notify_one();
@@ -101,7 +101,7 @@ impl Naming {
     pub(crate) fn subscribe_udp(
         &self,
         key: &Allowed<Read, ServiceKey>,
-        asker: &Asker<'_>,
+        asker: &UdpClient<'_>,
         clusters: &str,
     ) -> bool {
         let switches = self.switches();
@@ -110,8 +110,8 @@ impl Naming {
         }
         let Some(address) = asker.address() else { return false };
         let who = Who { address, service: ServiceKey::clone(key) };
-        let form = if asker.is_of_1x { Form::OldUdp } else { Form::Udp };
-        let list = List { clusters: clusters.into(), form };
+        let form = if asker.is_of_1x { InfoForm::OldUdp } else { InfoForm::Udp };
+        let list = LeasedList { clusters: clusters.into(), form };
         if !self.udp.leases.lock().ask(&who, list, Instant::now()) {
             return false;
         }
@@ -124,7 +124,7 @@ impl Naming {
             app: asker.app.to_owned(),
             clusters: clusters.to_owned(),
         };
-        let listener = Arc::new(Told { udp: Arc::clone(&self.udp), who });
+        let listener = Arc::new(UdpListener { udp: Arc::clone(&self.udp), who });
         self.subscriptions.enter(key, subscriber, listener)
     }
 }
@@ -174,9 +174,9 @@ async fn open() -> UdpSocket {
     }
 }
 
-async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: Step) {
+async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
     match step {
-        Step::Send { id, list } => {
+        LeaseStep::Send { id, list } => {
             let filter = Filter { clusters: list.clusters, healthy_only: false };
             // It has asked for the list itself.
             let service = Allowed::by_server(who.service.clone());
@@ -188,11 +188,11 @@ async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: Step) {
                 Err(error) => tracing::debug!(%error, to = %who.address, "a list was not sent"),
             }
         }
-        Step::GiveUp => {
+        LeaseStep::GiveUp => {
             naming.metrics.udp.lost.inc();
         }
         // Who asks again at this very moment is entered again by its next question.
-        Step::Leave => naming.subscriptions.leave(&who.service, &client(who.address)),
+        LeaseStep::Leave => naming.subscriptions.leave(&who.service, &client(who.address)),
     }
 }
 
@@ -259,13 +259,14 @@ mod tests {
         ] {
             let peer = peer.parse().unwrap();
             let (agent, app, is_of_1x, is_judged) = ("", "", false, false);
-            let asker = Asker { peer, client_ip: said, port: 5, agent, app, is_of_1x, is_judged };
+            let asker =
+                UdpClient { peer, client_ip: said, port: 5, agent, app, is_of_1x, is_judged };
             let got = asker.address().map(|address| address.to_string());
             assert_eq!(got.as_deref(), want, "{peer} {said}");
-            let judged = Asker { is_judged: true, ..asker }.address();
+            let judged = UdpClient { is_judged: true, ..asker }.address();
             let want = want.filter(|_| said.is_empty() || said == peer.to_canonical().to_string());
             assert_eq!(judged.map(|it| it.to_string()).as_deref(), want, "{peer} {said}, judged");
-            assert_eq!(Asker { port: 0, ..asker }.address(), None);
+            assert_eq!(UdpClient { port: 0, ..asker }.address(), None);
         }
     }
 

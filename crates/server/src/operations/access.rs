@@ -8,7 +8,7 @@ use quorate_core::kind::cell::{CellWrite, Fate, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use super::edit::{Edit, Unfit};
+pub(crate) use super::edit::{Edit, EditError};
 use super::edit::{held, refused, removed};
 use super::issuers;
 use super::naming::agreed::put;
@@ -33,7 +33,7 @@ pub(crate) const LONGEST_TOKEN: Duration = Duration::from_hours(366 * 24);
 /// Passwords of one user that count at one time.
 const MOST_PASSWORDS: usize = 4;
 
-pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Unfit> {
+pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
     if name.trim().is_empty() {
         return refused(format!("{what} is blank"));
     }
@@ -47,7 +47,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Unfit> {
 }
 
 /// Reserved users have no credentials.
-pub(super) fn check_user_name(name: &str) -> Result<(), Unfit> {
+pub(super) fn check_user_name(name: &str) -> Result<(), EditError> {
     check_name("username", name)?;
     if [ANONYMOUS, DNS, "operator", "cluster-secret"].contains(&name) {
         return refused(format!("{name} is a reserved name: grant its rights to the role {name}"));
@@ -55,7 +55,7 @@ pub(super) fn check_user_name(name: &str) -> Result<(), Unfit> {
     Ok(())
 }
 
-fn check_password(password: &str) -> Result<(), Unfit> {
+fn check_password(password: &str) -> Result<(), EditError> {
     if password.trim().is_empty() {
         return refused("password is blank");
     }
@@ -65,22 +65,22 @@ fn check_password(password: &str) -> Result<(), Unfit> {
     Ok(())
 }
 
-async fn credential(access: &Access, password: &str) -> Result<Credential, Unfit> {
+async fn credential(access: &Access, password: &str) -> Result<Credential, EditError> {
     check_password(password)?;
-    let id = random_id().map_err(Unfit::Refused)?;
+    let id = random_id().map_err(EditError::Refused)?;
     Ok(Credential { id, hash: access.hash(password).await?, until_ms: None })
 }
 
 /// Makes a user. Without a password it can only use API tokens.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn create_user(
     edit: Edit<'_>,
     name: &str,
     password: Option<&str>,
     is_admin: bool,
-) -> Result<(), Unfit> {
+) -> Result<(), EditError> {
     check_user_name(name)?;
     let credentials = match password {
         Some(password) => vec![credential(edit.access, password).await?],
@@ -100,8 +100,8 @@ pub(crate) async fn create_user(
 /// Makes the first administrator; false when there is one already. Who has its name is left as it is.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn create_first(edit: Edit<'_>, password: &str) -> Result<bool, Unfit> {
+/// [`EditError`].
+pub(crate) async fn create_first(edit: Edit<'_>, password: &str) -> Result<bool, EditError> {
     if has_admin(edit.node) {
         return Ok(false);
     }
@@ -136,13 +136,13 @@ pub(crate) fn has_admin(node: &Node) -> bool {
 /// was the password before, and the tokens that were made with it, count on for `overlap`.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn set_password(
     edit: Edit<'_>,
     name: &str,
     password: Option<&str>,
     overlap: Duration,
-) -> Result<Option<String>, Unfit> {
+) -> Result<Option<String>, EditError> {
     let (fresh, token) = match password {
         Some(password) => (Some(credential(edit.access, password).await?), None),
         None => (None, Some(FreshToken::make()?)),
@@ -195,9 +195,9 @@ struct FreshToken {
 }
 
 impl FreshToken {
-    fn make() -> Result<Self, Unfit> {
-        let id = random_id().map_err(Unfit::Refused)?;
-        let text = api_token(&id).map_err(Unfit::Refused)?;
+    fn make() -> Result<Self, EditError> {
+        let id = random_id().map_err(EditError::Refused)?;
+        let text = api_token(&id).map_err(EditError::Refused)?;
         Ok(Self { id, text })
     }
 
@@ -218,14 +218,14 @@ impl FreshToken {
 /// last administrator stays.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn set_disabled(
     edit: Edit<'_>,
     name: &str,
     is_disabled: bool,
-) -> Result<(), Unfit> {
+) -> Result<(), EditError> {
     let ids = (0..MOST_PASSWORDS).map(|_| random_id());
-    let ids = ids.collect::<Result<Vec<_>, _>>().map_err(Unfit::Refused)?;
+    let ids = ids.collect::<Result<Vec<_>, _>>().map_err(EditError::Refused)?;
     edit.make((if is_disabled { "user disable" } else { "user enable" }, name), |state| {
         let Some((mut user, at)) = held::<User>(state, &user_cell(name)) else {
             return refused(format!("user {name} not exist!"));
@@ -246,8 +246,8 @@ pub(crate) async fn set_disabled(
 /// Removes a user and its API tokens; false: there is none. The last administrator stays.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn remove_user(edit: Edit<'_>, name: &str) -> Result<bool, Unfit> {
+/// [`EditError`].
+pub(crate) async fn remove_user(edit: Edit<'_>, name: &str) -> Result<bool, EditError> {
     edit.make(("user remove", name), |state| {
         let key = user_cell(name);
         let Some((user, at)) = held::<User>(state, &key) else { return Ok((Vec::new(), false)) };
@@ -271,8 +271,8 @@ fn is_last_admin(state: &State, name: &str, user: &User) -> bool {
 /// Gives a role to a user.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), Unfit> {
+/// [`EditError`].
+pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), EditError> {
     check_name("role", role)?;
     if role == ADMIN_ROLE {
         return refused(format!("role '{ADMIN_ROLE}' is not permitted to create!"));
@@ -297,8 +297,12 @@ pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), U
 /// Takes a role from a user, or removes it with its permissions. False: there was nothing to take.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn unbind(edit: Edit<'_>, role: &str, name: Option<&str>) -> Result<bool, Unfit> {
+/// [`EditError`].
+pub(crate) async fn unbind(
+    edit: Edit<'_>,
+    role: &str,
+    name: Option<&str>,
+) -> Result<bool, EditError> {
     if role == ADMIN_ROLE {
         return refused(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
     }
@@ -331,12 +335,12 @@ pub(crate) async fn unbind(edit: Edit<'_>, role: &str, name: Option<&str>) -> Re
 /// Lets those who have a role do something.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn grant(
     edit: Edit<'_>,
     role: &str,
     permission: &Permission,
-) -> Result<(), Unfit> {
+) -> Result<(), EditError> {
     check_name("role", role)?;
     let Permission { resource, action } = permission;
     let resource = resource.trim();
@@ -364,12 +368,12 @@ pub(crate) async fn grant(
 /// Takes a permission back; false: there is none.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn revoke(
     edit: Edit<'_>,
     role: &str,
     permission: &Permission,
-) -> Result<bool, Unfit> {
+) -> Result<bool, EditError> {
     edit.make(
         ("role revoke", &format!("{role}: {} {}", permission.resource, permission.action)),
         |state| {
@@ -390,13 +394,13 @@ pub(crate) async fn revoke(
 /// Makes an API token for a user, which is shown once. Without an end it is the user's password.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn create_token(
     edit: Edit<'_>,
     name: &str,
     roles: Option<BTreeSet<String>>,
     lifetime: Option<Duration>,
-) -> Result<String, Unfit> {
+) -> Result<String, EditError> {
     if lifetime.is_some_and(|lifetime| lifetime.is_zero() || lifetime > LONGEST_TOKEN) {
         return refused("a token counts for 366 days at most");
     }
@@ -415,8 +419,8 @@ pub(crate) async fn create_token(
 /// Ends an API token; false: there is none.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn revoke_token(edit: Edit<'_>, id: &str) -> Result<bool, Unfit> {
+/// [`EditError`].
+pub(crate) async fn revoke_token(edit: Edit<'_>, id: &str) -> Result<bool, EditError> {
     edit.make(("token revoke", id), |state| {
         let cell = state.cell(&token_cell(id));
         let writes = cell.map(|cell| removed(token_cell(id), cell.modify_revision));
@@ -433,17 +437,17 @@ pub(crate) fn strange_roles(node: &Node, name: &str, roles: &BTreeSet<String>) -
 }
 
 /// All users, roles and API tokens of one moment.
-pub(crate) struct Listed {
+pub(crate) struct AccessRecords {
     pub(crate) mode: Option<Mode>,
     pub(crate) users: Vec<(String, User)>,
     pub(crate) roles: Vec<(String, Role)>,
     pub(crate) tokens: Vec<(String, ApiToken)>,
 }
 
-pub(crate) fn list(node: &Node) -> Listed {
+pub(crate) fn list(node: &Node) -> AccessRecords {
     let state = node.store().freeze();
     let chosen: Option<Chosen> = records::read(&state, &mode_cell());
-    Listed {
+    AccessRecords {
         mode: chosen.and_then(|chosen| chosen.mode),
         users: records::all(&state, Table::User).map(|(name, it, _)| (name.into(), it)).collect(),
         roles: records::all(&state, Table::Role).map(|(name, it, _)| (name.into(), it)).collect(),

@@ -17,8 +17,8 @@ use tokio::time::{Instant, interval};
 use super::config::propose;
 use crate::access::Resource as _;
 use crate::ask::{Question, ask_and_count};
-use crate::audit::chain::Checked;
-use crate::audit::{Actor, Audit, Event, Outcome, Record, Wanted, files, trail};
+use crate::audit::chain::ChainCheck;
+use crate::audit::{Actor, Audit, AuditEvent, AuditFilter, Outcome, Record, files, trail};
 use crate::clock;
 use crate::failure::{Failure, Subject};
 
@@ -37,7 +37,7 @@ const REMEMBER_EVERY: u32 = 10;
 /// What was found, the oldest first.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Found {
+pub(crate) struct AuditPage {
     records: Vec<Record>,
     /// Whether there are older ones.
     is_cut: bool,
@@ -46,14 +46,14 @@ pub(crate) struct Found {
 }
 
 /// What this node's files have.
-pub(crate) fn here(audit: &Audit, wanted: &Wanted) -> Result<(Vec<Record>, bool), String> {
+pub(crate) fn here(audit: &Audit, wanted: &AuditFilter) -> Result<(Vec<Record>, bool), String> {
     let (found, is_cut) =
         files::newest(&audit.directory, wanted, MOST).map_err(|error| error.to_string())?;
     Ok((found.into(), is_cut))
 }
 
 /// What all nodes have: events, changes of the rights, and what was published and removed.
-pub(crate) async fn list(node: &Node, wanted: Wanted) -> Found {
+pub(crate) async fn list(node: &Node, wanted: AuditFilter) -> AuditPage {
     let until = Some(Instant::now() + PATIENCE);
     let asked = ask_and_count(node, Question::Audit(wanted.clone()), until);
     let state = node.store().freeze();
@@ -78,11 +78,11 @@ pub(crate) async fn list(node: &Node, wanted: Wanted) -> Found {
         records.drain(..more);
         is_cut = true;
     }
-    Found { records, is_cut, silent_nodes }
+    AuditPage { records, is_cut, silent_nodes }
 }
 
 /// Writes the record of something that was done to the state that all nodes share; false: it may not be there.
-pub(crate) async fn share(node: &Node, audit: &Audit, event: &Event) -> bool {
+pub(crate) async fn share(node: &Node, audit: &Audit, event: &AuditEvent) -> bool {
     // Members of earlier releases do not know such records.
     if node.store().feature_level() < ACCESS_LEVEL {
         return false;
@@ -103,7 +103,7 @@ pub(crate) async fn share(node: &Node, audit: &Audit, event: &Event) -> bool {
 }
 
 /// Adds what was written of configurations; true when there is more.
-fn of_history(state: &State, wanted: &Wanted, into: &mut Vec<Record>) -> bool {
+fn of_history(state: &State, wanted: &AuditFilter, into: &mut Vec<Record>) -> bool {
     if wanted.is_refused {
         return false;
     }
@@ -132,7 +132,7 @@ fn of_history(state: &State, wanted: &Wanted, into: &mut Vec<Record>) -> bool {
             ..Actor::default()
         };
         let (action, resource) = (action.to_owned(), stub.key.place().to_string());
-        let event = Event { actor, action, resource, outcome: Outcome::Done };
+        let event = AuditEvent { actor, action, resource, outcome: Outcome::Done };
         let record = Record { time_ms: stub.time.0, node: String::new(), event, count: 1 };
         if wanted.covers(&record) {
             into.push(record);
@@ -146,7 +146,7 @@ fn of_history(state: &State, wanted: &Wanted, into: &mut Vec<Record>) -> bool {
 pub(crate) struct OfNode {
     pub(crate) node: String,
     #[serde(flatten)]
-    pub(crate) checked: Checked,
+    pub(crate) checked: ChainCheck,
 }
 
 /// Follows the chain of this node's files.
@@ -163,7 +163,7 @@ pub(crate) fn checked_here(node: &Node, audit: &Audit) -> Result<OfNode, String>
 pub(crate) struct AllChecked {
     is_whole: bool,
     /// In the state that all nodes share.
-    changes: Checked,
+    changes: ChainCheck,
     /// Files of each node.
     nodes: Vec<OfNode>,
     silent_nodes: usize,
@@ -176,7 +176,7 @@ pub(crate) async fn check(node: &Node) -> AllChecked {
     let nodes: Vec<OfNode> = nodes;
     let state = node.store().freeze();
     let changes = tokio::task::spawn_blocking(move || trail::check(&state)).await;
-    let failed = |error: JoinError| Checked { records: 0, fault: Some(error.to_string()) };
+    let failed = |error: JoinError| ChainCheck { records: 0, fault: Some(error.to_string()) };
     let changes = changes.unwrap_or_else(failed);
     let is_whole = changes.fault.is_none() && nodes.iter().all(|it| it.checked.fault.is_none());
     AllChecked { is_whole: is_whole && silent_nodes == 0, changes, nodes, silent_nodes }

@@ -39,7 +39,7 @@ impl Policy {
 
 /// What became of them.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct BulkOutcome {
     pub(crate) done: usize,
     /// Was in the way.
     pub(crate) failed: Vec<GroupKey>,
@@ -61,7 +61,7 @@ impl Broken {
     }
 }
 
-impl Counted {
+impl BulkOutcome {
     /// Takes out what the policy leaves as it is.
     fn leave_out(
         &mut self,
@@ -110,9 +110,9 @@ pub(crate) async fn change_all(
     policy: Policy,
     items: Allowed<Write, Vec<ChangeItem>>,
     next: impl Fn() -> Option<Instant>,
-) -> Result<Counted, Broken> {
+) -> Result<BulkOutcome, Broken> {
     let is_there = |key: &GroupKey| node.store().config(key).0.is_some();
-    let mut counted = Counted::default();
+    let mut counted = BulkOutcome::default();
     let mut items = counted.leave_out(policy, items.into_key().into(), is_there);
     let checked = changes::check(node, items.make_contiguous()).await;
     checked.map_err(|failure| Broken { failure, done: 0 })?;
@@ -166,7 +166,7 @@ mod tests {
             (Policy::Skip, ["ac", "", "bd"]),
             (Policy::Abort, ["a", "b", "cd"]),
         ] {
-            let mut counted = Counted::default();
+            let mut counted = BulkOutcome::default();
             let is_there = |key: &GroupKey| matches!(key.data_id(), "b" | "d");
             let left = counted.leave_out(policy, items("abcd"), is_there);
             let left = names(left.iter().map(ChangeItem::key));

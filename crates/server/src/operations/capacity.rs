@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::naming::agreed;
 use super::rewrite::rewrite;
-use crate::failure::{Failure, Over, Subject};
+use crate::failure::{ExceededCapacity, Failure, Subject};
 
 /// What the cells of capacities begin with.
 const PREFIX: &str = "capacity\u{2}";
@@ -50,13 +50,13 @@ pub(crate) struct CapacityChange {
 
 /// Whose capacity it is.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Holder {
+pub(crate) enum CapacityOwner {
     Namespace(NamespaceId),
     /// Of the public namespace.
     Group(Group),
 }
 
-impl Holder {
+impl CapacityOwner {
     fn cell(&self) -> CellKey {
         let (kind, name) = match self {
             Self::Namespace(id) => ("namespace", id.as_str()),
@@ -85,13 +85,13 @@ impl Holder {
 }
 
 /// What was set for somebody, and how many configurations there are.
-pub(crate) fn standing(node: &Node, holder: &Holder) -> (Capacity, usize) {
+pub(crate) fn standing(node: &Node, holder: &CapacityOwner) -> (Capacity, usize) {
     let state = node.store().freeze();
     (read(&state, holder).unwrap_or_default(), holder.usage(&state, usize::MAX))
 }
 
 /// What was set for somebody; `None` when nothing was.
-fn read(state: &State, holder: &Holder) -> Option<Capacity> {
+fn read(state: &State, holder: &CapacityOwner) -> Option<Capacity> {
     serde_json::from_slice(&state.cell(&holder.cell())?.value).ok()
 }
 
@@ -101,7 +101,7 @@ fn read(state: &State, holder: &Holder) -> Option<Capacity> {
 /// [`Failure`] says whether anything may have been written.
 pub(crate) async fn set(
     node: &Node,
-    holder: &Holder,
+    holder: &CapacityOwner,
     wanted: CapacityChange,
     deadline: Instant,
 ) -> Result<(), Failure> {
@@ -122,10 +122,10 @@ pub(crate) async fn set(
 }
 
 /// One part of a write: a content of so many bytes with its md5, or `None`: it is removed.
-pub(crate) type Part<'a> = (&'a GroupKey, Option<(usize, Md5)>);
+pub(crate) type WritePart<'a> = (&'a GroupKey, Option<(usize, Md5)>);
 
 /// The same of an atomic change.
-pub(crate) fn parts(items: &[ChangeItem]) -> Vec<Part<'_>> {
+pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
     let content = |item: &ChangeItem| match item {
         ChangeItem::Publish(publish) => Some((publish.content.len(), publish.md5)),
         ChangeItem::Remove(_) => None,
@@ -137,7 +137,7 @@ pub(crate) fn parts(items: &[ChangeItem]) -> Vec<Part<'_>> {
 ///
 /// # Errors
 /// [`Failure::OverCapacity`].
-pub(crate) async fn check(node: &Node, parts: &[Part<'_>]) -> Result<(), Failure> {
+pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Failure> {
     // Mostly nobody is, and this is asked for each publish.
     let is_limited = |state: &State| {
         state.has_cells() && state.cells_under(Table::Switches, PREFIX).next().is_some()
@@ -153,9 +153,9 @@ pub(crate) async fn check(node: &Node, parts: &[Part<'_>]) -> Result<(), Failure
     refused
 }
 
-fn check_in(state: &State, parts: &[Part<'_>]) -> Result<(), Failure> {
+fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), Failure> {
     // How many there will be more, and the last part that adds one.
-    let mut more: BTreeMap<Holder, (i64, u64)> = BTreeMap::new();
+    let mut more: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (number, (key, content)) in (1..).zip(parts) {
         let (held, is_first) = (state.config(key), seen.insert(*key));
@@ -163,11 +163,11 @@ fn check_in(state: &State, parts: &[Part<'_>]) -> Result<(), Failure> {
         if content.is_some_and(|(_, md5)| held.is_some_and(|held| held.md5() == md5)) {
             continue;
         }
-        for holder in Holder::of(key) {
+        for holder in CapacityOwner::of(key) {
             let Some(capacity) = read(state, &holder) else { continue };
             let most = usize::try_from(capacity.max_size).unwrap_or(usize::MAX);
             if most > 0 && content.is_some_and(|(size, _)| size > most) {
-                return Err(over(Over::Size, number, key));
+                return Err(over(ExceededCapacity::Size, number, key));
             }
             let (more, last) = more.entry(holder).or_default();
             match (content, held) {
@@ -187,8 +187,8 @@ fn check_in(state: &State, parts: &[Part<'_>]) -> Result<(), Failure> {
         let key = usize::try_from(last).ok().and_then(|last| parts.get(last.checked_sub(1)?));
         if let Some((key, _)) = key.filter(|_| usage.saturating_add(more) > quota) {
             let what = match holder {
-                Holder::Namespace(_) => Over::NamespaceQuota,
-                Holder::Group(_) => Over::GroupQuota,
+                CapacityOwner::Namespace(_) => ExceededCapacity::NamespaceQuota,
+                CapacityOwner::Group(_) => ExceededCapacity::GroupQuota,
             };
             return Err(over(what, last, key));
         }
@@ -196,6 +196,6 @@ fn check_in(state: &State, parts: &[Part<'_>]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn over(what: Over, part: u64, key: &GroupKey) -> Failure {
+fn over(what: ExceededCapacity, part: u64, key: &GroupKey) -> Failure {
     Failure::OverCapacity { what, part, key: key.clone() }
 }

@@ -37,7 +37,7 @@ pub(crate) enum Value {
 
 /// A row's place in the list. It stays one when the row has gone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct CatalogCursor {
     pub(crate) value: Value,
     pub(crate) key: GroupKey,
 }
@@ -51,7 +51,7 @@ pub(crate) struct CatalogFilter {
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
     /// Where the last step ended. Without it all that match are counted.
-    pub(crate) after: Option<Place>,
+    pub(crate) after: Option<CatalogCursor>,
     /// Rows that are passed over.
     pub(crate) skip: usize,
     pub(crate) most: usize,
@@ -59,7 +59,7 @@ pub(crate) struct CatalogFilter {
 
 /// One row.
 #[derive(Debug, Clone)]
-pub(crate) struct Row {
+pub(crate) struct CatalogRow {
     pub(crate) key: GroupKey,
     pub(crate) datum: ConfigDatum,
     /// Whether some clients get something else.
@@ -69,15 +69,15 @@ pub(crate) struct Row {
 
 /// One step.
 #[derive(Debug)]
-pub(crate) struct Step {
+pub(crate) struct CatalogPage {
     /// Of the whole list.
     pub(crate) total: Option<usize>,
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<CatalogRow>,
     /// Where the next step begins; `None`: there is none.
-    pub(crate) next: Option<Place>,
+    pub(crate) next: Option<CatalogCursor>,
 }
 
-type Held<'a> = (&'a GroupKey, &'a ConfigDatum);
+type StoredConfig<'a> = (&'a GroupKey, &'a ConfigDatum);
 
 impl CatalogFilter {
     fn within(&self) -> Option<&NamespaceId> {
@@ -87,13 +87,13 @@ impl CatalogFilter {
         }
     }
 
-    fn covers(&self, (key, datum): Held<'_>) -> bool {
+    fn covers(&self, (key, datum): StoredConfig<'_>) -> bool {
         let has_name = |text: &str| text.to_lowercase().contains(&self.name);
         let is_named = self.name.is_empty() || has_name(key.data_id()) || has_name(key.group());
         is_named && self.filter.covers(key, datum)
     }
 
-    fn value(&self, (key, datum): Held<'_>) -> Value {
+    fn value(&self, (key, datum): StoredConfig<'_>) -> Value {
         match self.sort {
             Sort::Name => Value::None,
             Sort::DataId => Value::Text(key.data_id().to_owned()),
@@ -114,12 +114,17 @@ pub(crate) fn step(
     caller: &Caller,
     wanted: &CatalogFilter,
     is_waited: &IsWaited,
-) -> Step {
+) -> CatalogPage {
     step_in(&node.store().freeze(), caller, wanted, is_waited)
 }
 
-fn step_in(state: &State, caller: &Caller, wanted: &CatalogFilter, is_waited: &IsWaited) -> Step {
-    let covers = |held: &Held<'_>| wanted.covers(*held) && caller.sees(held.0);
+fn step_in(
+    state: &State,
+    caller: &Caller,
+    wanted: &CatalogFilter,
+    is_waited: &IsWaited,
+) -> CatalogPage {
+    let covers = |held: &StoredConfig<'_>| wanted.covers(*held) && caller.sees(held.0);
     let covers = (covers, is_waited);
     let (mut held, total) = if wanted.sort == Sort::Name {
         by_name(state, wanted, covers)
@@ -129,28 +134,28 @@ fn step_in(state: &State, caller: &Caller, wanted: &CatalogFilter, is_waited: &I
     let has_more = held.len() > wanted.most;
     held.truncate(wanted.most);
     let last = held.last().filter(|_| has_more);
-    let next = last.map(|held| Place { value: wanted.value(*held), key: held.0.clone() });
-    let row = |(key, datum): Held<'_>| Row {
+    let next = last.map(|held| CatalogCursor { value: wanted.value(*held), key: held.0.clone() });
+    let row = |(key, datum): StoredConfig<'_>| CatalogRow {
         key: key.clone(),
         datum: datum.clone(),
         has_gray: state.releases(key).is_some_and(|all| all.iter().any(|it| it.is_in_force())),
         may_write: caller.may_write(key),
     };
-    Step { total, rows: held.into_iter().map(row).collect(), next }
+    CatalogPage { total, rows: held.into_iter().map(row).collect(), next }
 }
 
 /// The rows of a step and one more, if there is one; and how many there are in all.
-type Rows<'a> = (Vec<Held<'a>>, Option<usize>);
+type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 
 fn by_name<'a>(
     state: &'a State,
     wanted: &CatalogFilter,
-    (covers, is_waited): (impl Fn(&Held<'a>) -> bool, &IsWaited),
+    (covers, is_waited): (impl Fn(&StoredConfig<'a>) -> bool, &IsWaited),
 ) -> Rows<'a> {
     let after = wanted.after.as_ref().map(|place| &place.key);
     let between = if wanted.is_descending { (None, after) } else { (after, None) };
     let all = state.configs_between(between, wanted.within());
-    let all: Box<dyn Iterator<Item = Held<'a>>> =
+    let all: Box<dyn Iterator<Item = StoredConfig<'a>>> =
         if wanted.is_descending { Box::new(all.rev()) } else { Box::new(all) };
     let all = is_waited.during(all).filter(covers);
     if after.is_some() {
@@ -169,7 +174,7 @@ fn by_name<'a>(
 fn by_value<'a>(
     state: &'a State,
     wanted: &CatalogFilter,
-    (covers, is_waited): (impl Fn(&Held<'a>) -> bool, &IsWaited),
+    (covers, is_waited): (impl Fn(&StoredConfig<'a>) -> bool, &IsWaited),
 ) -> Rows<'a> {
     let is_behind = |value: &Value, key: &GroupKey| {
         let after = wanted.after.as_ref();
@@ -182,7 +187,7 @@ fn by_value<'a>(
     let valued = all.map(|held| (wanted.value(held), held));
     let mut valued: Vec<_> = valued.filter(|(value, held)| is_behind(value, held.0)).collect();
     let total = wanted.after.is_none().then_some(valued.len());
-    let compare = |one: &(Value, Held<'a>), other: &(Value, Held<'a>)| {
+    let compare = |one: &(Value, StoredConfig<'a>), other: &(Value, StoredConfig<'a>)| {
         wanted.compare((&one.0, one.1.0), (&other.0, other.1.0))
     };
     // Those that are shown come to the front, and they alone are sorted.
@@ -203,7 +208,7 @@ mod tests {
     use quorate_core::content::{ContentType, Md5};
     use quorate_core::time::{Revision, Stamp};
 
-    use super::super::search::Match;
+    use super::super::search::TextMatcher;
     use super::super::waited::Waited;
     use super::*;
 
@@ -256,14 +261,14 @@ mod tests {
         ] {
             let within = match within {
                 Some(id) => Within::One(NamespaceId::parse(id).unwrap()),
-                None => Within::Matching(Match::Any),
+                None => Within::Matching(TextMatcher::Any),
             };
             let filter = Filter {
                 within,
-                data_id: Match::Any,
-                group: Match::Any,
-                app: Match::Any,
-                content: Match::Any,
+                data_id: TextMatcher::Any,
+                group: TextMatcher::Any,
+                app: TextMatcher::Any,
+                content: TextMatcher::Any,
                 tags: Vec::new(),
                 types: Vec::new(),
             };

@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// One client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Listener {
+pub(crate) struct ListeningClient {
     pub(crate) address: String,
     pub(crate) app: String,
     pub(crate) tag: String,
@@ -37,7 +37,7 @@ pub(crate) struct Listening {
     /// Of them, those that are current.
     pub(crate) current: usize,
     /// With the node's address.
-    pub(crate) clients: Vec<(String, Listener)>,
+    pub(crate) clients: Vec<(String, ListeningClient)>,
 }
 
 /// Who listens at this node; at most so many are listed.
@@ -62,7 +62,7 @@ pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
             ClientMd5::Digest(md5) => Some(md5),
             ClientMd5::Empty | ClientMd5::Other | ClientMd5::Outdated => None,
         };
-        let listener = Listener {
+        let listener = ListeningClient {
             address: labels.ip().to_owned(),
             app: labels.app().unwrap_or_default().to_owned(),
             tag: labels.tag().unwrap_or_default().to_owned(),
@@ -97,7 +97,7 @@ fn sum(answers: Vec<Listening>, most: usize) -> Listening {
         all.clients.extend(clients);
     }
     all.clients.sort_by(|(at, one), (other_at, other)| {
-        let order = |at: &str, it: &Listener| {
+        let order = |at: &str, it: &ListeningClient| {
             (it.is_current, it.address.clone(), it.app.clone(), at.to_owned())
         };
         order(at, one).cmp(&order(other_at, other))
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn the_outdated_of_all_nodes_come_first() {
-        let client = |address: &str, is_current| Listener {
+        let client = |address: &str, is_current| ListeningClient {
             address: address.to_owned(),
             app: String::new(),
             tag: String::new(),
@@ -120,7 +120,7 @@ mod tests {
             md5: None,
             is_current,
         };
-        let node = |name: &str, clients: &[Listener]| Listening {
+        let node = |name: &str, clients: &[ListeningClient]| Listening {
             total: 10,
             current: 4,
             clients: clients.iter().map(|it| (name.to_owned(), it.clone())).collect(),

@@ -24,13 +24,13 @@ pub(crate) struct Forecast {
     md5: String,
     /// What is there now.
     current_md5: Option<String>,
-    listeners: Told,
+    listeners: Audience,
 }
 
 /// For whom, on all nodes that answered.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Told {
+struct Audience {
     /// Listen to the key.
     total: usize,
     /// Would be told of a change.
@@ -86,7 +86,7 @@ pub(crate) async fn forecast(node: &Node, request: PublishRequest, deadline: Ins
         reason: is_done.err().map(|failure| failure.to_string()),
         md5: md5.to_string(),
         current_md5: current_md5.map(|md5| md5.to_string()),
-        listeners: Told {
+        listeners: Audience {
             total: counts.values().map(|count| count.all).sum(),
             told: addresses.values().sum(),
             addresses,

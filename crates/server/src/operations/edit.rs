@@ -10,33 +10,33 @@ use tokio::time::Instant;
 use super::rewrite::rewrite;
 use crate::access::records;
 use crate::access::{Access, Busy};
-use crate::audit::{Actor, Event, Outcome, Record, trail};
+use crate::audit::{Actor, AuditEvent, Outcome, Record, trail};
 use crate::clock;
 use crate::failure::{Failure, Subject};
 
 /// Why a change is not made.
 #[derive(Debug)]
-pub(crate) enum Unfit {
+pub(crate) enum EditError {
     /// In the reference's words, where it has some.
     Refused(String),
     Busy,
     Failed(Failure),
 }
 
-impl From<Failure> for Unfit {
+impl From<Failure> for EditError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl From<Busy> for Unfit {
+impl From<Busy> for EditError {
     fn from(Busy: Busy) -> Self {
         Self::Busy
     }
 }
 
-pub(super) fn refused<T>(text: impl Into<String>) -> Result<T, Unfit> {
-    Err(Unfit::Refused(text.into()))
+pub(super) fn refused<T>(text: impl Into<String>) -> Result<T, EditError> {
+    Err(EditError::Refused(text.into()))
 }
 
 /// Reads a cell, and the revision that its write will be upon.
@@ -63,8 +63,8 @@ impl Edit<'_> {
     pub(super) async fn make<T>(
         self,
         (action, resource): (&str, &str),
-        decide: impl Fn(&State) -> Result<(Vec<CellWrite>, T), Unfit>,
-    ) -> Result<T, Unfit> {
+        decide: impl Fn(&State) -> Result<(Vec<CellWrite>, T), EditError>,
+    ) -> Result<T, EditError> {
         let Self { node, actor, deadline, access: _ } = self;
         // It may have been changed at another node just now.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
@@ -80,7 +80,7 @@ impl Edit<'_> {
 
     fn record(&self, actor: &Actor, action: &str, resource: &str) -> Record {
         let (action, resource) = (action.to_owned(), resource.to_owned());
-        let event = Event { actor: actor.clone(), action, resource, outcome: Outcome::Done };
+        let event = AuditEvent { actor: actor.clone(), action, resource, outcome: Outcome::Done };
         let event = event.short();
         let node = format!("{:016x}", self.node.id());
         Record { time_ms: clock::unix_ms(), node, event, count: 1 }

@@ -10,7 +10,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use super::listeners::Counts;
+use super::listeners::ListenerCounts;
 
 /// Longest that a publish and its listeners may take together.
 const LONGEST: Duration = Duration::from_secs(66);
@@ -25,7 +25,7 @@ struct Readers {
 }
 
 #[derive(Debug, Default)]
-struct Noted {
+struct ReaderIndex {
     keys: BTreeMap<GroupKey, Readers>,
     /// Of all keys.
     readers: usize,
@@ -37,7 +37,7 @@ pub(crate) struct Fetched {
     begun: Instant,
     /// Milliseconds after `begun` until which a publish waits for any: mostly they are over.
     until_ms: AtomicU64,
-    noted: Mutex<Noted>,
+    noted: Mutex<ReaderIndex>,
 }
 
 impl Fetched {
@@ -76,7 +76,7 @@ impl Fetched {
             return;
         }
         let mut noted = self.noted.lock();
-        let Noted { keys, readers: all } = &mut *noted;
+        let ReaderIndex { keys, readers: all } = &mut *noted;
         let Some(readers) = keys.get_mut(key) else { return };
         let ip = ip();
         if *all < MOST.1 || readers.seen.contains_key(ip) {
@@ -87,7 +87,7 @@ impl Fetched {
     }
 
     /// Marks the addresses from which a key was read since a revision.
-    pub(crate) fn count(&self, key: &GroupKey, since: Revision, counts: &mut Counts) {
+    pub(crate) fn count(&self, key: &GroupKey, since: Revision, counts: &mut ListenerCounts) {
         let noted = self.noted.lock();
         let Some(readers) = noted.keys.get(key) else { return };
         for (ip, _) in readers.seen.iter().filter(|(_, seen)| **seen >= since) {
@@ -110,7 +110,7 @@ mod tests {
         let key =
             |name| GroupKey::new(&NamespaceId::public(), &group, &DataId::parse(name).unwrap());
         let counted = |name| {
-            let mut counts = Counts::from([("b".to_owned(), Count::default())]);
+            let mut counts = ListenerCounts::from([("b".to_owned(), Count::default())]);
             fetched.count(&key(name), Revision(5), &mut counts);
             counts.into_iter().map(|(ip, count)| (ip, count.has_read)).collect::<Vec<_>>()
         };

@@ -10,7 +10,7 @@ use quorate_core::store::{State, Stub};
 use quorate_raft::node::Node;
 
 use super::Page;
-use super::search::Match;
+use super::search::TextMatcher;
 use super::waited::IsWaited;
 use crate::access::{Allowed, Caller, Read};
 use crate::failure::Failure;
@@ -31,8 +31,8 @@ pub(crate) fn list(
 #[derive(Debug, Clone)]
 pub(crate) struct HistoryFilter {
     pub(crate) within: Option<NamespaceId>,
-    pub(crate) group: Match,
-    pub(crate) data_id: Match,
+    pub(crate) group: TextMatcher,
+    pub(crate) data_id: TextMatcher,
     /// Only the last removals of configurations that are not there.
     pub(crate) is_removed: bool,
     /// Where the last step ended.
@@ -41,7 +41,7 @@ pub(crate) struct HistoryFilter {
 }
 
 /// A record, and the whole of it if it can be read.
-pub(crate) type Shown = (Arc<Stub>, Option<Arc<History>>);
+pub(crate) type WholeRecord = (Arc<Stub>, Option<Arc<History>>);
 
 /// One step, newest first, and where the next one begins. It ends early when much was looked at or read.
 pub(crate) fn step(
@@ -49,7 +49,7 @@ pub(crate) fn step(
     caller: &Caller,
     wanted: &HistoryFilter,
     is_waited: &IsWaited,
-) -> (Vec<Shown>, Option<u64>) {
+) -> (Vec<WholeRecord>, Option<u64>) {
     /// Records that are looked at, and bytes that are read: each keeps a content.
     const MOST: (usize, usize) = (50_000, 32 << 20);
     let HistoryFilter { within, group, data_id, is_removed, before, most } = wanted;

@@ -10,7 +10,7 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use super::access::{ADMIN_ROLE, LONGEST_RESOURCE, check_name, check_user_name};
-use super::edit::{Edit, Unfit, held, refused, removed};
+use super::edit::{Edit, EditError, held, refused, removed};
 use super::naming::agreed::put;
 use crate::access::records::{
     self, ApiToken, Credential, Permission, Role, User, role_cell, token_cell, user_cell,
@@ -64,7 +64,7 @@ struct NewRole {
 /// What came of it, a line for each.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Report {
+pub(crate) struct ImportReport {
     /// Was not here.
     taken: Vec<String>,
     /// Is here and differs: overwritten, if that was asked for.
@@ -78,8 +78,8 @@ pub(crate) struct Report {
 /// Takes over what is not here, in one write.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn import(edit: Edit<'_>, wanted: &Import) -> Result<Report, Unfit> {
+/// [`EditError`].
+pub(crate) async fn import(edit: Edit<'_>, wanted: &Import) -> Result<ImportReport, EditError> {
     let Import { users, roles, replace: _, dry_run } = wanted;
     if users.len() + roles.len() > MOST {
         return refused(format!("up to {MOST} users and roles at one time are allowed"));
@@ -96,7 +96,7 @@ pub(crate) async fn import(edit: Edit<'_>, wanted: &Import) -> Result<Report, Un
         }
     }
     let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>();
-    let ids = ids.map_err(Unfit::Refused)?;
+    let ids = ids.map_err(EditError::Refused)?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
     let odd = permissions.map(|it| &it.resource).filter(|it| !is_understood(it));
     let (odd, state): (Vec<_>, _) = (odd.cloned().collect(), edit.node.store().freeze());
@@ -116,9 +116,9 @@ fn plan(
     wanted: &Import,
     ids: &[String],
     matched: &BTreeMap<String, String>,
-) -> (Vec<CellWrite>, Report) {
+) -> (Vec<CellWrite>, ImportReport) {
     let Import { users, roles, replace, dry_run: _ } = wanted;
-    let (mut writes, mut report) = (Vec::new(), Report::default());
+    let (mut writes, mut report) = (Vec::new(), ImportReport::default());
     for role in roles {
         plan_role(state, (role, matched), *replace, &mut writes, &mut report);
     }
@@ -135,7 +135,7 @@ fn plan_role(
     (NewRole { name, permissions }, matched): (&NewRole, &BTreeMap<String, String>),
     replace: bool,
     writes: &mut Vec<CellWrite>,
-    report: &mut Report,
+    report: &mut ImportReport,
 ) {
     let title = format!("role {name}");
     // What these may do is done by people who do not say who they are.
@@ -145,7 +145,7 @@ fn plan_role(
             .push(format!("{title}: a reserved name: grant its permissions yourself"));
         return;
     }
-    if let Err(Unfit::Refused(reason)) = check_name("role", name) {
+    if let Err(EditError::Refused(reason)) = check_name("role", name) {
         report.not_understood.push(format!("{title}: {reason}"));
         return;
     }
@@ -190,11 +190,11 @@ fn plan_user(
     // How many administrators are left by what is written so far.
     (replace, admins): (bool, &mut usize),
     writes: &mut Vec<CellWrite>,
-    report: &mut Report,
+    report: &mut ImportReport,
 ) {
     let NewUser { name, hash, roles, is_admin, is_disabled } = wanted;
     let title = format!("user {name}");
-    if let Err(Unfit::Refused(reason)) = check_user_name(name) {
+    if let Err(EditError::Refused(reason)) = check_user_name(name) {
         report.not_understood.push(format!("{title}: {reason}"));
         return;
     }

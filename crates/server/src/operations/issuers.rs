@@ -4,10 +4,10 @@ use quorate_core::kind::cell::CellWrite;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::access::{ADMIN_ROLE, Edit, Unfit, check_name};
+use super::access::{ADMIN_ROLE, Edit, EditError, check_name};
 use super::edit::{refused, removed};
 use super::naming::agreed::put;
-use crate::access::issuers::{DIRECTORY, Place};
+use crate::access::issuers::{DIRECTORY, WebAddress};
 use crate::access::records::{self, Issuer, Role, issuer_cell, role_cell};
 
 /// Entries that there may be.
@@ -23,11 +23,11 @@ fn is_scope(text: &str) -> bool {
     (1..=LONGEST_TEXT).contains(&text.len()) && text.bytes().all(is_letter)
 }
 
-fn check(issuer: &Issuer) -> Result<(), Unfit> {
+fn check(issuer: &Issuer) -> Result<(), EditError> {
     let Issuer { url, audience, claims, roles, is_for_login, scopes } = issuer;
     // Users of the directory have no token that is made for somebody.
     if url != DIRECTORY {
-        Place::parse(url).map_err(Unfit::Refused)?;
+        WebAddress::parse(url).map_err(EditError::Refused)?;
     } else if !audience.is_empty() {
         return refused("users of a directory have no audience");
     } else if *is_for_login {
@@ -76,8 +76,8 @@ pub(super) fn without(state: &State, role: &str) -> impl Iterator<Item = CellWri
 /// Takes tokens of an issuer from now on.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn add(edit: Edit<'_>, name: &str, issuer: &Issuer) -> Result<(), Unfit> {
+/// [`EditError`].
+pub(crate) async fn add(edit: Edit<'_>, name: &str, issuer: &Issuer) -> Result<(), EditError> {
     check_name("issuer", name)?;
     check(issuer)?;
     edit.make(("issuer add", &format!("{name}: {}", issuer.url)), |state| {
@@ -100,8 +100,8 @@ pub(crate) async fn add(edit: Edit<'_>, name: &str, issuer: &Issuer) -> Result<(
 /// Takes them no longer; false: there is no such issuer.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn remove(edit: Edit<'_>, name: &str) -> Result<bool, Unfit> {
+/// [`EditError`].
+pub(crate) async fn remove(edit: Edit<'_>, name: &str) -> Result<bool, EditError> {
     edit.make(("issuer remove", name), |state| {
         let cell = state.cell(&issuer_cell(name));
         let writes = cell.map(|cell| removed(issuer_cell(name), cell.modify_revision));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_raft::node::Node;
 
-use super::edit::{Edit, Unfit, held};
+use super::edit::{Edit, EditError, held};
 use super::naming::agreed::put;
 use crate::access::ANONYMOUS;
 use crate::access::records::{
@@ -19,12 +19,12 @@ const OLD_KEYS: usize = 16;
 /// Chooses how callers are judged. `only_undecided`: nothing happens when somebody has chosen before.
 ///
 /// # Errors
-/// [`Unfit`].
+/// [`EditError`].
 pub(crate) async fn set_mode(
     edit: Edit<'_>,
     mode: Mode,
     only_undecided: bool,
-) -> Result<(), Unfit> {
+) -> Result<(), EditError> {
     edit.make(("auth mode", &format!("{mode:?}").to_lowercase()), |state| {
         let held = held::<Chosen>(state, &mode_cell());
         let (before, at) = held.map_or((Chosen::default(), None), |(it, at)| (it, Some(at)));
@@ -47,9 +47,9 @@ pub(crate) async fn set_mode(
 /// log in again when they are refused. Whoever has stolen a key can use it for the life of two tokens.
 ///
 /// # Errors
-/// [`Unfit`].
-pub(crate) async fn rotate_keys(edit: Edit<'_>) -> Result<(), Unfit> {
-    let fresh = random_text(16).map_err(Unfit::Refused)?;
+/// [`EditError`].
+pub(crate) async fn rotate_keys(edit: Edit<'_>) -> Result<(), EditError> {
+    let fresh = random_text(16).map_err(EditError::Refused)?;
     let now = clock::unix_ms();
     let life_ms = u64::try_from(edit.access.token_ttl().as_millis()).unwrap_or(u64::MAX);
     let until_ms = now.saturating_add(life_ms.saturating_mul(2));

@@ -61,7 +61,7 @@ pub(crate) struct LineQuery {
 
 /// A line with the text in it, in three pieces: by them nobody needs to count in anybody's units.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Line {
+pub(crate) struct MatchedLine {
     /// From 1; `None`: the data id.
     pub(crate) number: Option<usize>,
     /// Where the match begins: UTF-16 units from 1.
@@ -73,7 +73,7 @@ pub(crate) struct Line {
     pub(crate) is_cut: bool,
 }
 
-impl Line {
+impl MatchedLine {
     fn new(number: Option<usize>, line: &[u8], found: Range<usize>) -> Self {
         let part = |range: Range<usize>| String::from_utf8_lossy(line.get(range).unwrap_or(&[]));
         let (before, rest) = (part(0..found.start), part(found.end..line.len()));
@@ -91,7 +91,7 @@ impl Line {
 }
 
 /// The first match of each line.
-fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = Line> + use<'a> {
+fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = MatchedLine> + use<'a> {
     // Up to where lines were counted, and the number of the line there.
     let (mut counted, mut number) = (0, 1);
     let mut from = 0;
@@ -105,22 +105,22 @@ fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = Line> +
         let end = length.map_or(text.len(), |length| found.end + length);
         from = end;
         let place = found.start - start..found.end - start;
-        Some(Line::new(Some(number), text.get(start..end)?, place))
+        Some(MatchedLine::new(Some(number), text.get(start..end)?, place))
     })
 }
 
 /// A line, and of what.
 #[derive(Debug, Clone)]
-pub(crate) struct Match {
+pub(crate) struct LineMatch {
     pub(crate) key: GroupKey,
     pub(crate) content_type: ContentType,
-    pub(crate) line: Line,
+    pub(crate) line: MatchedLine,
 }
 
 /// What one call has found.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
-    pub(crate) matches: Vec<Match>,
+pub(crate) struct LineMatches {
+    pub(crate) matches: Vec<LineMatch>,
     /// Where to go on; `None`: all was looked at.
     pub(crate) next: Option<GroupKey>,
 }
@@ -131,25 +131,34 @@ pub(crate) fn find(
     caller: &Caller,
     wanted: &LineQuery,
     is_waited: &IsWaited,
-) -> Found {
+) -> LineMatches {
     find_in(&node.store().freeze(), caller, wanted, is_waited)
 }
 
-fn find_in(state: &State, caller: &Caller, wanted: &LineQuery, is_waited: &IsWaited) -> Found {
+fn find_in(
+    state: &State,
+    caller: &Caller,
+    wanted: &LineQuery,
+    is_waited: &IsWaited,
+) -> LineMatches {
     let LineQuery { needle, within, after, matches: most, lines: most_lines } = wanted;
-    let (mut found, mut bytes) = (Found::default(), 0);
+    let (mut found, mut bytes) = (LineMatches::default(), 0);
     let mut all = state.configs_between((after.as_ref(), None), within.as_ref()).peekable();
     while let Some((key, datum)) = all.next() {
         bytes += KEY_BYTES;
         let is_seen = caller.sees(key);
         if is_seen {
             let name = key.data_id().as_bytes();
-            let named = needle.find(name, 0).map(|found| Line::new(None, name, found));
+            let named = needle.find(name, 0).map(|found| MatchedLine::new(None, name, found));
             let content = datum.content();
             bytes += content.len();
             let all = named.into_iter().chain(lines(needle, &content)).take(*most_lines);
             let content_type = datum.content_type();
-            found.matches.extend(all.map(|line| Match { key: key.clone(), content_type, line }));
+            found.matches.extend(all.map(|line| LineMatch {
+                key: key.clone(),
+                content_type,
+                line,
+            }));
         }
         // Where to go on is a name: only one that the caller may read is told.
         let is_enough = is_seen && (found.matches.len() >= *most || bytes >= MOST_BYTES);
@@ -176,8 +185,8 @@ mod tests {
     /// `line:column before[match]after`, `+` where the line goes on.
     fn shown(needle: &str, text: &str) -> Vec<String> {
         let needle = Needle::new(needle).unwrap();
-        let show = |line: Line| {
-            let Line { number, column, before, found, after, is_cut } = line;
+        let show = |line: MatchedLine| {
+            let MatchedLine { number, column, before, found, after, is_cut } = line;
             let cut = if is_cut { "+" } else { "" };
             format!("{}:{column} {before}[{found}]{after}{cut}", number.unwrap_or_default())
         };

@@ -20,7 +20,7 @@ pub(crate) fn compare(
 }
 
 /// A poll that was registered first and compared then.
-pub(crate) enum Registered {
+pub(crate) enum RegisteredPoll {
     /// Nothing differs: it can be held.
     Same(Poll),
     /// These keys differ.
@@ -37,23 +37,27 @@ pub(crate) fn register(
     store: &Store,
     keys: Allowed<Read, Vec<PolledKey>>,
     labels: &Labels,
-) -> Registered {
+) -> RegisteredPoll {
     let Capacity { polls: most, keys: most_keys } = polls.capacity();
     if polls.held() >= most || polls.named_keys() + keys.len() > most_keys {
         // What differs is answered even so; only holding is refused.
         let changed = compare(store, &keys, labels);
-        return if changed.is_empty() { Registered::Full } else { differs(&keys, &changed) };
+        return if changed.is_empty() { RegisteredPoll::Full } else { differs(&keys, &changed) };
     }
     match polls.open(keys.into_key(), labels.clone()) {
         Ok(poll) => {
             let changed = poll.changed(|key| store.md5_for(key, labels));
-            if changed.is_empty() { Registered::Same(poll) } else { differs(poll.keys(), &changed) }
+            if changed.is_empty() {
+                RegisteredPoll::Same(poll)
+            } else {
+                differs(poll.keys(), &changed)
+            }
         }
-        Err(PollRefused::Polls { .. } | PollRefused::Keys { .. }) => Registered::Full,
-        Err(PollRefused::Closed) => Registered::Closed,
+        Err(PollRefused::Polls { .. } | PollRefused::Keys { .. }) => RegisteredPoll::Full,
+        Err(PollRefused::Closed) => RegisteredPoll::Closed,
     }
 }
 
-fn differs(keys: &[PolledKey], changed: &[usize]) -> Registered {
-    Registered::Differs(changed.iter().filter_map(|index| keys.get(*index)).cloned().collect())
+fn differs(keys: &[PolledKey], changed: &[usize]) -> RegisteredPoll {
+    RegisteredPoll::Differs(changed.iter().filter_map(|index| keys.get(*index)).cloned().collect())
 }

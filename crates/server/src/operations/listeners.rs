@@ -31,7 +31,7 @@ const COUNTED_WITHIN: Duration = Duration::from_secs(1);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// The md5 that clients have, by address or by key: one for each, the last found.
-pub(crate) type Claims = BTreeMap<String, String>;
+pub(crate) type ClientHashes = BTreeMap<String, String>;
 
 /// Listeners of a key at one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub(crate) struct Count {
 }
 
 /// Listeners of a key by the address of their client.
-pub(crate) type Counts = BTreeMap<String, Count>;
+pub(crate) type ListenerCounts = BTreeMap<String, Count>;
 
 fn waiters(node: &Node) -> AllWaiters<'_> {
     AllWaiters { polls: node.polls(), subscribers: node.subscribers() }
@@ -60,9 +60,9 @@ fn claimed(claim: ClientMd5) -> String {
 }
 
 /// Who listens to a key at this node.
-pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> Claims {
+pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> ClientHashes {
     let waiters = waiters(node);
-    let mut claims = Claims::new();
+    let mut claims = ClientHashes::new();
     node.watch_index().listeners_of(key, &mut |waiter, claim| {
         let ip = waiters.with_labels(waiter, |labels| labels.ip().to_owned());
         claims.extend(ip.map(|ip| (ip, claimed(claim))));
@@ -71,9 +71,9 @@ pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> Claims {
 }
 
 /// What clients of an address listen to at this node.
-pub(crate) fn of_ip_here(node: &Node, ip: &str) -> Claims {
+pub(crate) fn of_ip_here(node: &Node, ip: &str) -> ClientHashes {
     let waiters = waiters(node);
-    let mut claims = Claims::new();
+    let mut claims = ClientHashes::new();
     node.watch_index().all_listeners(&mut |key, waiter, claim| {
         if waiters.with_labels(waiter, |labels| labels.ip() == ip) == Some(true) {
             claims.insert(key.as_str().to_owned(), claimed(claim));
@@ -83,7 +83,7 @@ pub(crate) fn of_ip_here(node: &Node, ip: &str) -> Claims {
 }
 
 /// How many listen to each key at this node, and have what they are to see.
-pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<Counts> {
+pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
     let of = |key: &GroupKey| {
         let (waiters, standing) = (waiters(node), node.store().standing(key));
         counted(node, key, |waiter, claim, labels| {
@@ -110,9 +110,9 @@ fn counted(
     node: &Node,
     key: &GroupKey,
     is_current: impl Fn(WaiterId, ClientMd5, &Labels) -> bool,
-) -> Counts {
+) -> ListenerCounts {
     let waiters = waiters(node);
-    let mut counts = Counts::new();
+    let mut counts = ListenerCounts::new();
     node.watch_index().listeners_of(key, &mut |waiter, claim| {
         // Copied: what is asked about it may want the waiter's lock.
         let Some(labels) = waiters.with_labels(waiter, Labels::clone) else { return };
@@ -128,7 +128,7 @@ pub(crate) async fn of_key(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
     is_everywhere: bool,
-) -> Claims {
+) -> ClientHashes {
     merged(node, Question::ListenersOfKey(key.as_str().to_owned()), is_everywhere).await
 }
 
@@ -145,9 +145,9 @@ pub(crate) async fn of_ip(
     keys.filter(|(key, _)| caller.sees(key)).collect()
 }
 
-async fn merged(node: &Node, question: Question, is_everywhere: bool) -> Claims {
+async fn merged(node: &Node, question: Question, is_everywhere: bool) -> ClientHashes {
     let deadline = is_everywhere.then(|| Instant::now() + PATIENCE);
-    let answers: Vec<Claims> = ask_all(node, question, deadline).await;
+    let answers: Vec<ClientHashes> = ask_all(node, question, deadline).await;
     answers.into_iter().flatten().collect()
 }
 
@@ -158,7 +158,7 @@ async fn count(
     of: &[GroupKey],
     after: Option<Revision>,
     deadline: Instant,
-) -> (Vec<Counts>, usize) {
+) -> (Vec<ListenerCounts>, usize) {
     let keys = of.iter().map(|it| it.as_str().to_owned()).collect();
     let question = match after {
         None => Question::CountListeners(keys),
@@ -166,7 +166,7 @@ async fn count(
     };
     let deadline = deadline.min(Instant::now() + COUNTED_WITHIN);
     let mut of_keys = vec![Vec::new(); of.len()];
-    let (answers, silent): (Vec<Vec<Counts>>, _) =
+    let (answers, silent): (Vec<Vec<ListenerCounts>>, _) =
         ask_and_count(node, question, Some(deadline)).await;
     for (of_key, counts) in answers.into_iter().flat_map(|answer| (0..).zip(answer)) {
         if let Some(all) = of_keys.get_mut::<usize>(of_key) {
@@ -176,8 +176,8 @@ async fn count(
     (of_keys.into_iter().map(sum).collect(), silent)
 }
 
-fn sum(answers: Vec<Counts>) -> Counts {
-    let mut all = Counts::new();
+fn sum(answers: Vec<ListenerCounts>) -> ListenerCounts {
+    let mut all = ListenerCounts::new();
     for (ip, Count { current, all: more, has_read }) in answers.into_iter().flatten() {
         let count = all.entry(ip).or_default();
         count.current += current;
@@ -189,7 +189,12 @@ fn sum(answers: Vec<Counts>) -> Counts {
 
 /// Listeners of a key at this node; as current count those who have already what they would see
 /// after a publish of this content.
-pub(crate) fn affected_here(node: &Node, key: &GroupKey, md5: Md5, rule: Option<Rule>) -> Counts {
+pub(crate) fn affected_here(
+    node: &Node,
+    key: &GroupKey,
+    md5: Md5,
+    rule: Option<Rule>,
+) -> ListenerCounts {
     let nothing =
         PublishRequest::new(Allowed::by_server(key.clone()), Bytes::new(), Writer::default());
     let publish = PublishRequest { md5, rule, ..nothing };
@@ -205,7 +210,7 @@ pub(crate) async fn affected(
     md5: Md5,
     rule: Option<Rule>,
     deadline: Instant,
-) -> (Counts, usize) {
+) -> (ListenerCounts, usize) {
     let rule = rule.map(|rule| (rule.kind().to_owned(), rule.expression().to_owned()));
     let (key, md5) = (key.as_str().to_owned(), md5.to_string());
     let question = Question::AffectedListeners { key, md5, rule };
@@ -216,9 +221,9 @@ pub(crate) async fn affected(
 
 /// How many of the listeners a publish waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Share(u8);
+pub(crate) struct ListenerShare(u8);
 
-impl Share {
+impl ListenerShare {
     /// `all` or `N%`, 1 to 100.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if text.eq_ignore_ascii_case("all") {
@@ -237,7 +242,7 @@ impl Share {
 /// A wish to wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wait {
-    pub(crate) share: Share,
+    pub(crate) share: ListenerShare,
     /// From when the publish is applied.
     pub(crate) at_most: Duration,
 }
@@ -246,9 +251,9 @@ pub(crate) struct Wait {
 #[derive(Debug)]
 pub(crate) struct Awaited {
     keys: Vec<GroupKey>,
-    before: Vec<Counts>,
+    before: Vec<ListenerCounts>,
     silent: usize,
-    share: Share,
+    share: ListenerShare,
 }
 
 /// How far a change got.
@@ -274,7 +279,7 @@ impl Awaited {
     pub(crate) async fn begin(
         node: &Node,
         mut keys: Vec<GroupKey>,
-        share: Share,
+        share: ListenerShare,
         deadline: Instant,
     ) -> Self {
         let (mut before, silent) = count(node, &keys, None, deadline).await;
@@ -315,7 +320,7 @@ impl Awaited {
 }
 
 /// How many of those before have what they are to see now.
-fn shown(before: &Counts, now: &Counts) -> usize {
+fn shown(before: &ListenerCounts, now: &ListenerCounts) -> usize {
     let of_ip = |(ip, before): (&String, &Count)| {
         let now = now.get(ip).copied().unwrap_or_default();
         // Who has read it may be among those who listen again, at this node or at another.
@@ -331,13 +336,13 @@ mod tests {
     #[test]
     fn shares_are_rounded_up() {
         for (text, all, want) in [("all", 3, 3), ("50%", 3, 2), ("1%", 3, 1), ("100%", 0, 0)] {
-            assert_eq!(Share::parse(text).unwrap().of(all), want, "{text} {all}");
+            assert_eq!(ListenerShare::parse(text).unwrap().of(all), want, "{text} {all}");
         }
     }
 
     #[test]
     fn those_who_came_later_do_not_stand_for_others() {
-        let counts = |rows: &[(&str, usize, usize)]| -> Counts {
+        let counts = |rows: &[(&str, usize, usize)]| -> ListenerCounts {
             let row = |&(ip, current, all): &(&str, usize, usize)| {
                 (ip.to_owned(), Count { current, all, has_read: current == 1 })
             };

@@ -35,7 +35,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 
 /// Name of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Name(Box<str>);
+pub(crate) struct LockName(Box<str>);
 
 /// Reads a name, of a lock or of its owner: 1 to 512 bytes without control characters.
 fn read_name(text: &str) -> Option<Box<str>> {
@@ -43,7 +43,7 @@ fn read_name(text: &str) -> Option<Box<str>> {
     fits.then(|| text.into())
 }
 
-impl Name {
+impl LockName {
     /// `None`: not 1 to 512 bytes, or a control character.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         read_name(text).map(Self)
@@ -58,7 +58,7 @@ impl Name {
     }
 }
 
-impl Resource for Name {
+impl Resource for LockName {
     fn place(&self) -> Place<'_> {
         Place { namespace: PUBLIC_NAMESPACE, group: "*", kind: Kind::Lock, name: &self.0 }
     }
@@ -69,7 +69,7 @@ impl Resource for Name {
 pub(crate) struct Owner(Box<str>);
 
 impl Owner {
-    /// As for [`Name::parse`].
+    /// As for [`LockName::parse`].
     pub(crate) fn parse(text: &str) -> Option<Self> {
         read_name(text).map(Self)
     }
@@ -81,7 +81,7 @@ impl Owner {
 
 async fn write(
     node: &Node,
-    name: &Name,
+    name: &LockName,
     (key, expected, fate): (CellKey, Expected, Fate),
     deadline: Instant,
 ) -> Result<Reply, Failure> {
@@ -101,7 +101,7 @@ fn held_for(value: Bytes, time: Duration) -> Fate {
 /// [`Failure::Exists`]: it is held.
 pub(crate) async fn acquire(
     node: &Node,
-    name: &Allowed<Write, Name>,
+    name: &Allowed<Write, LockName>,
     owner: &Owner,
     time: Duration,
     deadline: Instant,
@@ -111,7 +111,7 @@ pub(crate) async fn acquire(
 }
 
 /// Who holds a lock, as far as this node knows.
-pub(crate) fn owner(node: &Node, name: &Name) -> Option<String> {
+pub(crate) fn owner(node: &Node, name: &LockName) -> Option<String> {
     let state = node.store().freeze();
     state.cell(&name.cell()).map(|cell| String::from_utf8_lossy(&cell.value).into_owned())
 }
@@ -122,7 +122,7 @@ pub(crate) fn owner(node: &Node, name: &Name) -> Option<String> {
 /// [`Failure::CasMismatch`]: it is no longer held with this token.
 pub(crate) async fn renew(
     node: &Node,
-    name: &Allowed<Write, Name>,
+    name: &Allowed<Write, LockName>,
     token: Revision,
     time: Duration,
     deadline: Instant,
@@ -146,7 +146,7 @@ pub(crate) async fn renew(
 /// [`Failure::CasMismatch`]: it is no longer held with this token.
 pub(crate) async fn release(
     node: &Node,
-    name: &Allowed<Write, Name>,
+    name: &Allowed<Write, LockName>,
     token: Revision,
     deadline: Instant,
 ) -> Result<(), Failure> {
@@ -159,7 +159,7 @@ pub(crate) async fn release(
 /// some minutes, as in the reference.
 pub(crate) async fn free(
     node: &Node,
-    name: &Allowed<Write, Name>,
+    name: &Allowed<Write, LockName>,
     deadline: Instant,
 ) -> Result<bool, Failure> {
     let change = (name.cell(), Expected::Present, Fate::Removed);
@@ -233,9 +233,9 @@ mod tests {
     #[test]
     fn names_are_short_and_visible() {
         for (text, fits) in [("k", true), ("a b/ü", true), ("", false), ("a\u{2}b", false)] {
-            assert_eq!(Name::parse(text).is_some(), fits, "{text:?}");
+            assert_eq!(LockName::parse(text).is_some(), fits, "{text:?}");
         }
-        assert!(Name::parse(&"x".repeat(MAX_BYTES)).is_some());
+        assert!(LockName::parse(&"x".repeat(MAX_BYTES)).is_some());
         assert!(Owner::parse(&"x".repeat(MAX_BYTES + 1)).is_none());
     }
 

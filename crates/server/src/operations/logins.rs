@@ -19,7 +19,7 @@ use super::edit::{Edit, held, removed};
 use super::naming::agreed::put;
 use crate::access::records::{self, Login, RefreshToken, login_cell, refresh_token_cell};
 use crate::access::tokens::random_id;
-use crate::access::{Access, Arrived, Later, Silences};
+use crate::access::{Access, IssuerLogin, Later, Silences};
 use crate::audit::Actor;
 use crate::failure::{Failure, Subject};
 
@@ -32,7 +32,7 @@ const CLOCKS_DIFFER: Duration = Duration::from_mins(10);
 
 /// Keeps by what an issuer is asked again about who has just come in. The name of it, for that one's token;
 /// `None`: the issuer cannot be asked, or nothing can be written now, which keeps nobody out.
-pub(crate) async fn begin(edit: Edit<'_>, arrived: &Arrived) -> Option<String> {
+pub(crate) async fn begin(edit: Edit<'_>, arrived: &IssuerLogin) -> Option<String> {
     let Edit { node, access, deadline, actor: _ } = edit;
     let person = arrived.person();
     let (key, asked_by) = (login_cell(&person), refresh_token_cell(&person));

@@ -15,7 +15,7 @@ use crate::failure::{Failure, Subject};
 
 /// A namespace as it is listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct ListedNamespace {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) description: String,
@@ -23,7 +23,7 @@ pub(crate) struct Listed {
     pub(crate) configs: usize,
 }
 
-impl Listed {
+impl ListedNamespace {
     pub(crate) fn is_public(&self) -> bool {
         self.id == PUBLIC_NAMESPACE
     }
@@ -48,17 +48,17 @@ fn is_shown(caller: &Caller, id: &str) -> bool {
 }
 
 /// The public one, then those that were made, by id: those of which the caller may know.
-pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<Listed> {
+pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<ListedNamespace> {
     let state = node.store().freeze();
     let counts = counts(&state, caller, is_waited);
     let count = |id: &str| counts.get(id).copied().unwrap_or_default();
-    let public = Listed {
+    let public = ListedNamespace {
         id: PUBLIC_NAMESPACE.to_owned(),
         name: PUBLIC_NAMESPACE.to_owned(),
         description: "Default Namespace".to_owned(),
         configs: count(PUBLIC_NAMESPACE),
     };
-    let made = state.namespaces().map(|namespace| Listed {
+    let made = state.namespaces().map(|namespace| ListedNamespace {
         id: namespace.id.as_str().to_owned(),
         name: namespace.name.to_string(),
         description: namespace.description.to_string(),

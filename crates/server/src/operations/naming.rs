@@ -4,6 +4,7 @@
 pub(crate) mod agreed;
 pub(crate) mod clients;
 pub(crate) mod found;
+pub(crate) mod health;
 pub(crate) mod instances;
 pub(crate) mod services;
 pub(crate) mod several;
@@ -21,14 +22,14 @@ use crate::failure::{Failure, Subject};
 
 /// Why something of naming is not done: the reference's own code and text, or a failed write.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum NamingError {
     /// Refused by a rule.
     #[error("{text}")]
     Refused {
         /// The HTTP status.
         status: StatusCode,
         /// The reference's code.
-        code: Code,
+        code: NamingCode,
         /// For the client.
         text: String,
     },
@@ -39,7 +40,7 @@ pub(crate) enum Unfit {
 
 /// Codes of naming with their texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Code {
+pub(crate) enum NamingCode {
     NotFound,
     Weight,
     Metadata,
@@ -52,7 +53,7 @@ pub(crate) enum Code {
     Server,
 }
 
-impl Code {
+impl NamingCode {
     /// Number and text.
     pub(crate) const fn row(self) -> (u32, &'static str) {
         match self {
@@ -70,20 +71,20 @@ impl Code {
     }
 }
 
-impl Unfit {
+impl NamingError {
     /// 400 with a code.
-    pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
+    pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
         Self::Refused { status: StatusCode::BAD_REQUEST, code, text: text.into() }
     }
 
     /// 404 with a code.
-    pub(crate) fn not_found(code: Code, text: impl Into<String>) -> Self {
+    pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
         Self::Refused { status: StatusCode::NOT_FOUND, code, text: text.into() }
     }
 
     /// What the reference throws in the middle of its work: its text says so.
     pub(crate) fn thrown(text: &str) -> Self {
-        Self::new(Code::Server, format!("errCode: 400, errMsg: {text} "))
+        Self::new(NamingCode::Server, format!("errCode: 400, errMsg: {text} "))
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) enum Thing {
 
 /// Up to where somebody has heard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct NewsCursor {
     /// Of which cluster: a backup that is restored makes another, whose revisions may have been heard of before.
     pub(crate) cluster: u64,
     pub(crate) revision: Revision,
@@ -64,7 +64,7 @@ pub(crate) struct Heard {
 
 /// Lists that are to be read again as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum List {
+pub(crate) enum StaleList {
     Configs,
     Services,
     Namespaces,
@@ -74,25 +74,31 @@ pub(crate) enum List {
 
 /// What somebody has not heard yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Told {
-    pub(crate) heard: Heard,
+pub(crate) struct UnheardNews {
+    pub(crate) heard: NewsCursor,
     /// With the revisions that wrote them last.
     pub(crate) configs: BTreeMap<GroupKey, Revision>,
     pub(crate) services: BTreeSet<ServiceKey>,
-    pub(crate) again: BTreeSet<List>,
+    pub(crate) again: BTreeSet<StaleList>,
 }
 
-impl Told {
+impl UnheardNews {
     /// Nothing since.
-    pub(crate) fn nothing(heard: Heard) -> Self {
+    pub(crate) fn nothing(heard: NewsCursor) -> Self {
         let (configs, services) = (BTreeMap::new(), BTreeSet::new());
         Self { heard, configs, services, again: BTreeSet::new() }
     }
 
     /// All that there is.
-    fn anew(heard: Heard) -> Self {
-        let again =
-            [List::Configs, List::Services, List::Namespaces, List::Members, List::Access].into();
+    fn anew(heard: NewsCursor) -> Self {
+        let again = [
+            StaleList::Configs,
+            StaleList::Services,
+            StaleList::Namespaces,
+            StaleList::Members,
+            StaleList::Access,
+        ]
+        .into();
         Self { again, ..Self::nothing(heard) }
     }
 
@@ -102,7 +108,7 @@ impl Told {
 }
 
 #[derive(Debug, Default)]
-struct Noted {
+struct NewsIndex {
     numbers: BTreeMap<Thing, u64>,
     things: BTreeMap<u64, Thing>,
     last: u64,
@@ -110,7 +116,7 @@ struct Noted {
     forgotten: u64,
 }
 
-impl Noted {
+impl NewsIndex {
     fn note(&mut self, thing: Thing, now: u64) {
         // Each change has a number of its own.
         self.last = now.max(self.last + 1);
@@ -144,10 +150,15 @@ impl Noted {
     }
 
     /// Adds what has a larger number to what is told.
-    fn tell(&self, after: u64, caller: &Caller, told: &mut Told) {
+    fn tell(&self, after: u64, caller: &Caller, told: &mut UnheardNews) {
         // Numbers that are yet to come are of a process whose time ran ahead.
         if after < self.forgotten || after > self.last {
-            told.again.extend([List::Services, List::Namespaces, List::Members, List::Access]);
+            told.again.extend([
+                StaleList::Services,
+                StaleList::Namespaces,
+                StaleList::Members,
+                StaleList::Access,
+            ]);
         } else {
             for thing in self.things.range(after.saturating_add(1)..).map(|(_, thing)| thing) {
                 match thing {
@@ -155,15 +166,15 @@ impl Noted {
                         told.services.insert(key.clone());
                     }
                     Thing::Service(_) => {}
-                    Thing::Services => drop(told.again.insert(List::Services)),
-                    Thing::Namespaces => drop(told.again.insert(List::Namespaces)),
-                    Thing::Members => drop(told.again.insert(List::Members)),
-                    Thing::Access => drop(told.again.insert(List::Access)),
+                    Thing::Services => drop(told.again.insert(StaleList::Services)),
+                    Thing::Namespaces => drop(told.again.insert(StaleList::Namespaces)),
+                    Thing::Members => drop(told.again.insert(StaleList::Members)),
+                    Thing::Access => drop(told.again.insert(StaleList::Access)),
                 }
             }
         }
         if !caller.may_in(Area::Members, Action::Read) {
-            told.again.remove(&List::Members);
+            told.again.remove(&StaleList::Members);
         }
     }
 }
@@ -172,7 +183,7 @@ impl Noted {
 #[derive(Debug)]
 pub(crate) struct News {
     node: Node,
-    noted: Mutex<Noted>,
+    noted: Mutex<NewsIndex>,
     /// Of this node; 0: not known yet.
     cluster: AtomicU64,
     /// The newest history record, and the number of the last change.
@@ -218,21 +229,21 @@ impl News {
     }
 
     /// Where things stand.
-    pub(crate) fn heard(&self) -> Heard {
+    pub(crate) fn heard(&self) -> NewsCursor {
         // The revision first: what is written after it is told.
         let revision = self.node.store().revision();
         let (now, by) = (self.now(), self.node.naming().me());
         let number = self.noted.lock().pass(now);
-        Heard { cluster: self.cluster(), revision, number, by }
+        NewsCursor { cluster: self.cluster(), revision, number, by }
     }
 
     /// What a caller has not heard yet and may know.
-    pub(crate) fn since(&self, heard: Heard, caller: &Caller) -> Told {
+    pub(crate) fn since(&self, heard: NewsCursor, caller: &Caller) -> UnheardNews {
         let cluster = self.cluster();
         if heard.cluster != cluster {
-            let mut told = Told::anew(self.heard());
+            let mut told = UnheardNews::anew(self.heard());
             if !caller.may_in(Area::Members, Action::Read) {
-                told.again.remove(&List::Members);
+                told.again.remove(&StaleList::Members);
             }
             return told;
         }
@@ -241,7 +252,7 @@ impl News {
         let mut noted = self.noted.lock();
         let is_own = heard.by == by;
         let after = if is_own { heard.number } else { heard.number.saturating_sub(SKEW) };
-        let mut told = Told::nothing(Heard {
+        let mut told = UnheardNews::nothing(NewsCursor {
             cluster,
             // A node that is behind does not tell again what another has told.
             revision: state.header().revision.max(heard.revision),
@@ -255,7 +266,7 @@ impl News {
             Some(written) => {
                 told.configs = written.into_iter().filter(|(key, _)| caller.sees(key)).collect();
             }
-            None => drop(told.again.insert(List::Configs)),
+            None => drop(told.again.insert(StaleList::Configs)),
         }
         told
     }
@@ -286,7 +297,7 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
 
 /// What was there at the last look.
 #[derive(Debug, Default)]
-struct Looked {
+struct LastLook {
     /// Before, steady time may jump, and numbers with it.
     has_started: bool,
     revision: Revision,
@@ -297,7 +308,7 @@ struct Looked {
 }
 
 impl News {
-    fn look(&self, before: &mut Looked) {
+    fn look(&self, before: &mut LastLook) {
         let (store, state) = (self.node.store(), self.node.store().freeze());
         if state.header().revision != before.revision {
             before.revision = state.header().revision;
@@ -321,7 +332,7 @@ impl News {
         self.newest.send_if_modified(|held| std::mem::replace(held, newest) != newest);
     }
 
-    fn look_at_members(&self, before: &mut Looked) {
+    fn look_at_members(&self, before: &mut LastLook) {
         let status = self.node.status();
         self.note_cluster(status.cluster_id);
         let members = status.members.into_iter();
@@ -337,7 +348,7 @@ impl News {
 /// Looks for what nobody notes, and wakes those who wait, for as long as the server runs.
 pub(crate) async fn tend(news: Arc<News>) {
     let mut looks = interval(LOOK_EVERY);
-    let mut looked = Looked::default();
+    let mut looked = LastLook::default();
     for look in (0..MEMBERS_EVERY).cycle() {
         looks.tick().await;
         if look == 0 {
@@ -358,10 +369,10 @@ mod tests {
 
     use super::*;
 
-    fn told(noted: &Noted, after: u64) -> (Vec<String>, usize) {
+    fn told(noted: &NewsIndex, after: u64) -> (Vec<String>, usize) {
         let by = SetId { node: 1, epoch: 1 };
-        let heard = Heard { cluster: 1, revision: Revision(0), number: 0, by };
-        let mut told = Told::nothing(heard);
+        let heard = NewsCursor { cluster: 1, revision: Revision(0), number: 0, by };
+        let mut told = UnheardNews::nothing(heard);
         noted.tell(after, &Caller::anybody(), &mut told);
         (told.services.iter().map(|key| key.name().to_owned()).collect(), told.again.len())
     }
@@ -423,7 +434,7 @@ mod tests {
     #[test]
     fn each_thing_is_told_once_and_what_is_forgotten_as_a_whole() {
         let service = |name: &str| Thing::Service(ServiceKey::new("public", "G", name).unwrap());
-        let mut noted = Noted { last: 10, forgotten: 10, ..Noted::default() };
+        let mut noted = NewsIndex { last: 10, forgotten: 10, ..NewsIndex::default() };
         for (thing, now) in [("a", 11), ("b", 11), ("a", 20), ("c", 15)] {
             noted.note(service(thing), now);
         }

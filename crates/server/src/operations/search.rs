@@ -15,7 +15,7 @@ use crate::text::pattern::covers;
 
 /// How one text is matched.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) enum Match {
+pub(crate) enum TextMatcher {
     /// Anything.
     #[default]
     Any,
@@ -25,7 +25,7 @@ pub(crate) enum Match {
     Like(String),
 }
 
-impl Match {
+impl TextMatcher {
     /// Blank matches anything.
     pub(crate) fn exact(text: &str) -> Self {
         if text.trim().is_empty() { Self::Any } else { Self::Exact(text.to_owned()) }
@@ -51,19 +51,19 @@ pub(crate) enum Within {
     /// In this one.
     One(NamespaceId),
     /// In all whose id matches.
-    Matching(Match),
+    Matching(TextMatcher),
 }
 
 /// What is looked for.
 #[derive(Debug, Clone)]
 pub(crate) struct Filter {
     pub(crate) within: Within,
-    pub(crate) data_id: Match,
-    pub(crate) group: Match,
-    pub(crate) app: Match,
-    pub(crate) content: Match,
+    pub(crate) data_id: TextMatcher,
+    pub(crate) group: TextMatcher,
+    pub(crate) app: TextMatcher,
+    pub(crate) content: TextMatcher,
     /// One of these tags; none: any.
-    pub(crate) tags: Vec<Match>,
+    pub(crate) tags: Vec<TextMatcher>,
     /// One of these types; none: any.
     pub(crate) types: Vec<String>,
 }
@@ -77,20 +77,22 @@ impl Filter {
         if !types.is_empty() && !types.iter().any(|kind| kind == datum.content_type().as_str()) {
             return false;
         }
-        if *content != Match::Any && !content.matches(&String::from_utf8_lossy(&datum.content())) {
+        if *content != TextMatcher::Any
+            && !content.matches(&String::from_utf8_lossy(&datum.content()))
+        {
             return false;
         }
-        if *app == Match::Any && tags.is_empty() {
+        if *app == TextMatcher::Any && tags.is_empty() {
             return true;
         }
         let detail = datum.detail();
-        let has = |wanted: &Match| detail.tags.split(',').any(|tag| wanted.matches(tag));
+        let has = |wanted: &TextMatcher| detail.tags.split(',').any(|tag| wanted.matches(tag));
         app.matches(&detail.app) && (tags.is_empty() || tags.iter().any(has))
     }
 }
 
 /// A configuration that was found.
-pub(crate) type Found = (GroupKey, ConfigDatum);
+pub(crate) type SearchHit = (GroupKey, ConfigDatum);
 
 /// What matches and the caller may read, by namespace, group and data id. Pages count from 1.
 pub(crate) fn search(
@@ -99,7 +101,7 @@ pub(crate) fn search(
     filter: &Filter,
     (number, size): (usize, usize),
     is_waited: &IsWaited,
-) -> Page<Found> {
+) -> Page<SearchHit> {
     let state = node.store().freeze();
     let mut page = Page { total: 0, number, size, items: Vec::new() };
     let first = number.saturating_sub(1).saturating_mul(size);
@@ -130,7 +132,7 @@ pub(crate) fn of_namespace(
     caller: &Caller,
     namespace: &NamespaceId,
     is_waited: &IsWaited,
-) -> Vec<Found> {
+) -> Vec<SearchHit> {
     let state = node.store().freeze();
     let all = is_waited.during(state.configs_in(namespace)).filter(|(key, _)| caller.sees(*key));
     all.map(|(key, datum)| (key.clone(), datum.clone())).collect()
@@ -163,7 +165,7 @@ pub(crate) fn by_ids(
     caller: &Caller,
     (ids, within): (&BTreeSet<u64>, Option<&NamespaceId>),
     is_waited: &IsWaited,
-) -> Vec<Found> {
+) -> Vec<SearchHit> {
     let state = node.store().freeze();
     let is_within = |key: &GroupKey| within.is_none_or(|it| it.as_str() == key.namespace());
     let is_wanted = |key: &GroupKey| is_within(key) && ids.contains(&id_of(key));
@@ -178,6 +180,9 @@ mod tests {
 
     #[test]
     fn what_is_blank_matches_anything() {
-        assert_eq!((Match::like(" "), Match::exact("")), (Match::Any, Match::Any));
+        assert_eq!(
+            (TextMatcher::like(" "), TextMatcher::exact("")),
+            (TextMatcher::Any, TextMatcher::Any)
+        );
     }
 }

@@ -26,7 +26,7 @@ use quorate_raft::node::Node;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::search::Match;
+use super::search::TextMatcher;
 use crate::access::rules::RULES_GROUP;
 use crate::failure::Failure;
 
@@ -44,7 +44,7 @@ const NAMED_MISTAKES: usize = 3;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Written {
+struct RulesDocument {
     #[serde(default)]
     well_formed: Vec<String>,
     #[serde(default)]
@@ -68,7 +68,7 @@ fn any() -> String {
 #[derive(Debug)]
 struct Rules {
     well_formed: Vec<ContentType>,
-    schemas: Vec<(Match, Match, Validator)>,
+    schemas: Vec<(TextMatcher, TextMatcher, Validator)>,
 }
 
 impl Rules {
@@ -76,7 +76,7 @@ impl Rules {
         // An object it must be: a list of fields in their order would do, too.
         let object: Map<String, Value> =
             serde_json::from_slice(content).map_err(|error| error.to_string())?;
-        let Written { well_formed, schemas } =
+        let RulesDocument { well_formed, schemas } =
             serde_json::from_value(object.into()).map_err(|error| error.to_string())?;
         let well_formed = well_formed
             .into_iter()
@@ -95,7 +95,7 @@ impl Rules {
                 let validator = options
                     .build(&schema)
                     .map_err(|error| format!("the schema of {data_id}: {error}"))?;
-                Ok((Match::like(&data_id), Match::like(&group), validator))
+                Ok((TextMatcher::like(&data_id), TextMatcher::like(&group), validator))
             })
             .collect::<Result<_, String>>()?;
         Ok(Self { well_formed, schemas })
@@ -104,7 +104,7 @@ impl Rules {
     /// # Errors
     /// What is wrong with the content.
     fn check(&self, key: &GroupKey, kind: ContentType, content: &[u8]) -> Result<(), String> {
-        let covers = |(data_id, group, _): &&(Match, Match, Validator)| {
+        let covers = |(data_id, group, _): &&(TextMatcher, TextMatcher, Validator)| {
             data_id.matches(key.data_id()) && group.matches(key.group())
         };
         let mut schemas = self.schemas.iter().filter(covers).peekable();
@@ -173,7 +173,7 @@ pub(crate) struct Mistake {
 
 /// Looks at a draft, whatever its namespace demands. Takes as long as reading it.
 pub(crate) fn mistake(kind: ContentType, content: &str) -> Option<Mistake> {
-    let wellformed::Fault { text, said, place: (line, column) } =
+    let wellformed::ContentFault { text, said, place: (line, column) } =
         wellformed::check(kind, content.as_bytes()).err()?;
     Some(Mistake { text: text.replacen(&said, "", 1), line, column })
 }

@@ -15,11 +15,11 @@ use serde_json::value::RawValue;
 pub(crate) struct Fields {
     /// The request, whose bytes all objects in it share.
     json: Bytes,
-    fields: Vec<(Name, Range<usize>)>,
+    fields: Vec<(FieldName, Range<usize>)>,
 }
 
 #[derive(Debug)]
-enum Name {
+enum FieldName {
     At(Range<usize>),
     /// It had an escape.
     Read(Box<str>),
@@ -38,19 +38,19 @@ pub(crate) enum Unreadable {
 }
 
 /// An object that was looked at as far as its fields: their places are addresses in memory.
-struct Object(Vec<(Name, Range<usize>)>);
+struct ParsedObject(Vec<(FieldName, Range<usize>)>);
 
-impl<'de> Deserialize<'de> for Object {
+impl<'de> Deserialize<'de> for ParsedObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Pairs;
         impl<'de> Visitor<'de> for Pairs {
-            type Value = Object;
+            type Value = ParsedObject;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Object, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedObject, A::Error> {
                 let at = |part: &str| {
                     let begin = part.as_ptr().addr();
                     begin..begin + part.len()
@@ -58,12 +58,12 @@ impl<'de> Deserialize<'de> for Object {
                 let mut fields = Vec::with_capacity(8);
                 while let Some((Text(name), value)) = map.next_entry::<_, &RawValue>()? {
                     let name = match name {
-                        Cow::Borrowed(name) => Name::At(at(name)),
-                        Cow::Owned(name) => Name::Read(name.into()),
+                        Cow::Borrowed(name) => FieldName::At(at(name)),
+                        Cow::Owned(name) => FieldName::Read(name.into()),
                     };
                     fields.push((name, at(value.get())));
                 }
-                Ok(Object(fields))
+                Ok(ParsedObject(fields))
             }
         }
         deserializer.deserialize_map(Pairs)
@@ -103,13 +103,13 @@ impl Fields {
     }
 
     /// Shares the bytes of `json`, in which the object was found.
-    fn of(json: &Bytes, Object(mut fields): Object) -> Self {
+    fn of(json: &Bytes, ParsedObject(mut fields): ParsedObject) -> Self {
         let begin = json.as_ptr().addr();
         let within = |at: &mut Range<usize>| {
             *at = at.start.saturating_sub(begin)..at.end.saturating_sub(begin);
         };
         for (name, value) in &mut fields {
-            if let Name::At(name) = name {
+            if let FieldName::At(name) = name {
                 within(name);
             }
             within(value);
@@ -120,8 +120,8 @@ impl Fields {
     fn all(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
         let at = |range: &Range<usize>| self.json.get(range.clone()).unwrap_or_default();
         self.fields.iter().map(move |(name, value)| match name {
-            Name::At(name) => (at(name), at(value)),
-            Name::Read(name) => (name.as_bytes(), at(value)),
+            FieldName::At(name) => (at(name), at(value)),
+            FieldName::Read(name) => (name.as_bytes(), at(value)),
         })
     }
 
@@ -159,7 +159,7 @@ impl Fields {
     /// An object; `None` when it is absent or null.
     pub(crate) fn object(&self, name: &str) -> Result<Option<Self>, Unreadable> {
         let Some(value) = self.find(name) else { return Ok(None) };
-        let object: Option<Object> = read(value)?;
+        let object: Option<ParsedObject> = read(value)?;
         Ok(object.map(|object| Self::of(&self.json, object)))
     }
 

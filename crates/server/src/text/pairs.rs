@@ -160,8 +160,8 @@ impl<'a> Pairs<'a> {
             let (data, next) = split_once(data, &delimiter).ok_or(Malformed::Multipart)?;
             let data = data.strip_prefix(b"\r\n").unwrap_or(b"");
             match part_of(&text(head)?) {
-                Some(Part::Field(name)) => self.push(Cow::Owned(name), data, Coding::Plain)?,
-                Some(Part::File) => self.file = self.file.or(Some(data)),
+                Some(FormPart::Field(name)) => self.push(Cow::Owned(name), data, Coding::Plain)?,
+                Some(FormPart::File) => self.file = self.file.or(Some(data)),
                 None => {}
             }
             rest = next;
@@ -171,13 +171,13 @@ impl<'a> Pairs<'a> {
 }
 
 /// What a part of a multipart form is.
-enum Part {
+enum FormPart {
     Field(String),
     /// Something with a file name, which is no parameter.
     File,
 }
 
-fn part_of(head: &str) -> Option<Part> {
+fn part_of(head: &str) -> Option<FormPart> {
     let is_disposition = |line: &&str| {
         line.split_once(':')
             .is_some_and(|(name, _)| name.eq_ignore_ascii_case("content-disposition"))
@@ -186,10 +186,10 @@ fn part_of(head: &str) -> Option<Part> {
     for parameter in head.split("\r\n").find(is_disposition)?.split(';').skip(1) {
         let Some((key, value)) = parameter.split_once('=') else { continue };
         if key.trim().to_ascii_lowercase().starts_with("filename") {
-            return Some(Part::File);
+            return Some(FormPart::File);
         }
         if key.trim().eq_ignore_ascii_case("name") {
-            field = Some(Part::Field(value.trim().trim_matches('"').to_owned()));
+            field = Some(FormPart::Field(value.trim().trim_matches('"').to_owned()));
         }
     }
     field

@@ -28,7 +28,7 @@ struct FileLabels {
 
 /// The certificate of a file that ends first. Times are in seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct First {
+struct EarliestEnd {
     end: i64,
     /// Whose it is.
     subject: String,
@@ -40,7 +40,7 @@ struct First {
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     ends: Family<FileLabels, Gauge>,
-    held: Mutex<BTreeMap<&'static str, First>>,
+    held: Mutex<BTreeMap<&'static str, EarliestEnd>>,
 }
 
 impl Expiry {
@@ -67,7 +67,7 @@ impl Expiry {
         let first = ends.into_iter().min_by_key(|(_, end)| *end);
         let Some((subject, end)) = first else { return };
         self.ends.get_or_create(&FileLabels { setting }).set(end);
-        let first = First { end, subject, told: None };
+        let first = EarliestEnd { end, subject, told: None };
         let mut held = self.held.lock();
         if held.get(setting).is_none_or(|it| (it.end, &it.subject) != (first.end, &first.subject)) {
             held.insert(setting, first);
@@ -77,7 +77,7 @@ impl Expiry {
     /// What there is to tell at this time.
     fn news(&self, now: i64) -> Vec<String> {
         let mut news = Vec::new();
-        for (setting, First { end, subject, told }) in &mut *self.held.lock() {
+        for (setting, EarliestEnd { end, subject, told }) in &mut *self.held.lock() {
             let left = *end - now;
             if left >= SOON_SECONDS || told.is_some_and(|told| now - told < DAY_SECONDS) {
                 continue;

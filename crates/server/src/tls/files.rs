@@ -25,7 +25,7 @@ const ISSUER_CA: &str = "issuer_ca_file";
 
 /// The settings that name the files of one kind of port.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Names {
+pub(crate) struct TlsSettingNames {
     pub(crate) certificate: &'static str,
     pub(crate) key: &'static str,
     /// Who vouches for the other end.
@@ -33,14 +33,14 @@ pub(crate) struct Names {
 }
 
 /// Of the ports for clients.
-pub(crate) const CLIENTS: &Names = &Names {
+pub(crate) const CLIENTS: &TlsSettingNames = &TlsSettingNames {
     certificate: "tls_certificate_file",
     key: "tls_key_file",
     authorities: "tls_client_ca_file",
 };
 
 /// Of the port for other nodes.
-pub(crate) const NODES: &Names = &Names {
+pub(crate) const NODES: &TlsSettingNames = &TlsSettingNames {
     certificate: "peer_certificate_file",
     key: "peer_key_file",
     authorities: "peer_ca_file",
@@ -49,7 +49,7 @@ pub(crate) const NODES: &Names = &Names {
 /// Where they are.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
-    pub(crate) names: &'static Names,
+    pub(crate) names: &'static TlsSettingNames,
     pub(crate) certificate: PathBuf,
     /// None: in the file of the certificate.
     pub(crate) key: Option<PathBuf>,
@@ -58,18 +58,18 @@ pub(crate) struct Files {
 }
 
 /// A path, and what was there.
-type File = (String, Vec<u8>);
+type PemFile = (String, Vec<u8>);
 
 /// What they hold.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Content {
-    names: &'static Names,
-    certificate: File,
-    key: File,
-    authorities: Option<File>,
+    names: &'static TlsSettingNames,
+    certificate: PemFile,
+    key: PemFile,
+    authorities: Option<PemFile>,
 }
 
-fn read(setting: &'static str, path: &Path) -> Result<File, Fault> {
+fn read(setting: &'static str, path: &Path) -> Result<PemFile, Fault> {
     let name = path.display().to_string();
     match std::fs::read(path) {
         // PowerShell saves what programs print as UTF-16.
@@ -143,8 +143,11 @@ pub(crate) fn showing(
     certificate: PathBuf,
     key: Option<PathBuf>,
 ) -> Result<ClientConfig, String> {
-    const FLAGS: &Names =
-        &Names { certificate: "--certificate-file", key: "--key-file", authorities: "--ca-file" };
+    const FLAGS: &TlsSettingNames = &TlsSettingNames {
+        certificate: "--certificate-file",
+        key: "--key-file",
+        authorities: "--ca-file",
+    };
     let content = Files { names: FLAGS, certificate, key, authorities: None }.read();
     let pair = content.and_then(|content| content.pair());
     let pair = pair.map_err(|Fault { setting, reason }| format!("{setting}: {reason}"))?;

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::super::issuers::Said;
+use super::super::issuers::IssuerClaims;
 
 /// Tokens that are remembered. Past them all are forgotten, and found again by their next use.
 const MOST: usize = 20_000;
 
 /// What a token says of its user.
 #[derive(Debug)]
-struct Told {
+struct DirectoryToken {
     name: String,
     groups: Vec<String>,
     /// Whether the directory says something else now.
@@ -22,24 +22,24 @@ struct Told {
 
 /// See the module. By what takes the place of a credential's id.
 #[derive(Debug, Default)]
-pub(super) struct Tokens {
-    told: Mutex<HashMap<Box<str>, Told>>,
+pub(super) struct DirectoryTokens {
+    told: Mutex<HashMap<Box<str>, DirectoryToken>>,
     changes: AtomicU64,
 }
 
-impl Tokens {
+impl DirectoryTokens {
     /// Whether the directory has taken back what a credential says. One that is new here is looked up from now on.
     pub(super) fn are_over(&self, credential: &str) -> bool {
         let mut all = self.told.lock();
         if let Some(told) = all.get(credential) {
             return told.is_over;
         }
-        let said = Said::of_credential(credential).and_then(|said| said.of_directory());
+        let said = IssuerClaims::of_credential(credential).and_then(|said| said.of_directory());
         if let Some((name, groups)) = said {
             if all.len() >= MOST {
                 all.clear();
             }
-            all.insert(credential.into(), Told { name, groups, is_over: false });
+            all.insert(credential.into(), DirectoryToken { name, groups, is_over: false });
         }
         false
     }
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn who_is_removed_or_leaves_a_group_is_over() {
-        let tokens = Tokens::default();
+        let tokens = DirectoryTokens::default();
         let credential = |name, groups: &[&str]| {
             let groups: Vec<_> = groups.iter().map(|it| (*it).to_owned()).collect();
-            Said::in_directory(name, &groups).credential()
+            IssuerClaims::in_directory(name, &groups).credential()
         };
         let (ada, bob) = (credential("ada", &["ops"]), credential("bob", &[]));
         assert!(

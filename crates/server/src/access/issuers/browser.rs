@@ -16,9 +16,9 @@ use serde_json::Value;
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout};
 
-use super::fetch::About;
-use super::place::{self, Place, Question};
-use super::{Issuers, NO_KEY, Said};
+use super::fetch::Discovery;
+use super::place::{self, IssuerRequest, WebAddress};
+use super::{IssuerClaims, Issuers, NO_KEY};
 use crate::access::login::LoggedIn;
 use crate::access::records::{self, Issuer};
 use crate::access::tokens::{Claims, random_text};
@@ -58,15 +58,15 @@ impl fmt::Debug for ClientSecrets {
 
 /// Where a browser goes to log in, and what its page keeps meanwhile.
 #[derive(Debug, Serialize)]
-pub(crate) struct Begun {
+pub(crate) struct LoginRedirect {
     address: String,
-    kept: Kept,
+    kept: LoginTicket,
 }
 
 /// By this a page shows that who comes back is who went.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Kept {
+pub(crate) struct LoginTicket {
     /// As the entry is called.
     issuer: String,
     state: String,
@@ -78,7 +78,7 @@ pub(crate) struct Kept {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Returned {
-    kept: Kept,
+    kept: LoginTicket,
     code: String,
     state: String,
     /// Who says so (RFC 9207); some do not.
@@ -111,17 +111,17 @@ impl From<Busy> for NoLogin {
 /// What a code is changed for. Empty: there is none.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Tokens {
+pub(super) struct IssuedTokens {
     pub(super) id_token: String,
     pub(super) access_token: String,
     pub(super) refresh_token: String,
 }
 
 /// Somebody whom an issuer has sent back, and whom an entry lets in.
-pub(crate) struct Arrived {
+pub(crate) struct IssuerLogin {
     /// As lists show it.
     pub(super) name: String,
-    pub(super) said: Said,
+    pub(super) said: IssuerClaims,
     /// By what the issuer is asked again; empty: it gave nothing.
     pub(super) refresh_token: String,
 }
@@ -164,7 +164,7 @@ impl Access {
     }
 
     /// Where an issuer sends people back to a console: to the address of all where that is safe.
-    fn return_address(&self, console: &str, name: &str, about: &About) -> String {
+    fn return_address(&self, console: &str, name: &str, about: &Discovery) -> String {
         if about.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
             format!("{console}{RETURN}")
         } else {
@@ -190,12 +190,16 @@ impl Access {
     ///
     /// # Errors
     /// [`NoLogin`].
-    pub(crate) async fn begin_login(&self, name: &str, console: &str) -> Result<Begun, NoLogin> {
+    pub(crate) async fn begin_login(
+        &self,
+        name: &str,
+        console: &str,
+    ) -> Result<LoginRedirect, NoLogin> {
         let (issuer, entries) = self.login_issuer(name)?;
         let about = self.issuers.about(&issuer.url).await?;
         let page = self.return_address(console, name, &about);
         let endpoint = &about.authorization_endpoint;
-        Place::parse(endpoint)
+        WebAddress::parse(endpoint)
             .map_err(|why| NoLogin::Issuer(format!("{name} sends browsers elsewhere: {why}")))?;
         let random = || random_text(LETTERS).map_err(NoLogin::Issuer);
         let (state, nonce, verifier) = (random()?, random()?, random()?);
@@ -211,8 +215,8 @@ impl Access {
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]));
-        let kept = Kept { issuer: name.to_owned(), state, nonce, verifier };
-        Ok(Begun { address, kept })
+        let kept = LoginTicket { issuer: name.to_owned(), state, nonce, verifier };
+        Ok(LoginRedirect { address, kept })
     }
 
     /// Finds out who has come back from an issuer to the console at an address.
@@ -224,7 +228,7 @@ impl Access {
         returned: &Returned,
         console: &str,
         from: IpAddr,
-    ) -> Result<Arrived, NoLogin> {
+    ) -> Result<IssuerLogin, NoLogin> {
         let Returned { kept, code, state, iss } = returned;
         let refused = |why: &str| NoLogin::Refused(format!("{}: {why}", kept.issuer));
         if !bool::from(state.as_bytes().ct_eq(kept.state.as_bytes())) {
@@ -279,14 +283,14 @@ impl Access {
         let said = said.in_brief(&entries, &issuer.audience);
         // Nothing is kept of who may not come in.
         let session = said.session(&self.node.store().freeze(), u64::MAX).map_err(refused)?;
-        Ok(Arrived { name: session.user.into(), said, refresh_token })
+        Ok(IssuerLogin { name: session.user.into(), said, refresh_token })
     }
 
     pub(super) async fn read_id_token(
         &self,
         token: &str,
         issuer: &Issuer,
-    ) -> Result<Said, &'static str> {
+    ) -> Result<IssuerClaims, &'static str> {
         if !Issuers::is_theirs(token) {
             return Err("it is not signed with RS256 or ES256");
         }
@@ -307,7 +311,7 @@ impl Access {
     /// [`NoLogin`].
     pub(crate) fn welcome(
         &self,
-        arrived: &Arrived,
+        arrived: &IssuerLogin,
         login: Option<&str>,
     ) -> Result<(String, LoggedIn), NoLogin> {
         let refused = |why: &str| NoLogin::Refused(why.to_owned());
@@ -327,7 +331,7 @@ impl Access {
 }
 
 /// What is asked for: who it is, and groups where an entry looks at them.
-fn scope(about: &About, entries: &[Issuer]) -> String {
+fn scope(about: &Discovery, entries: &[Issuer]) -> String {
     let has_groups = entries.iter().any(|it| it.claims.contains_key(super::GROUPS));
     let knows = |scope: &&str| {
         let all = &about.scopes_supported;
@@ -352,10 +356,10 @@ impl Issuers {
     /// Changes a code for tokens.
     async fn change(
         &self,
-        about: &About,
+        about: &Discovery,
         issuer: &Issuer,
         (code, page, verifier): (&str, &str, &str),
-    ) -> Result<Tokens, String> {
+    ) -> Result<IssuedTokens, String> {
         let sent = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -368,10 +372,10 @@ impl Issuers {
     /// Gets tokens for what is sent, as the client that the issuer knows.
     pub(super) async fn tokens(
         &self,
-        about: &About,
+        about: &Discovery,
         issuer: &Issuer,
         mut sent: Vec<(&str, &str)>,
-    ) -> Result<Tokens, String> {
+    ) -> Result<IssuedTokens, String> {
         let client = &*issuer.audience;
         let mut authorization = String::new();
         let ways = &about.token_endpoint_auth_methods_supported;
@@ -385,16 +389,16 @@ impl Issuers {
             }
             Some(secret) => sent.extend([("client_id", client), ("client_secret", secret)]),
         }
-        let question = Question { authorization, form: Some(form(&sent)) };
-        let place = Place::parse(&about.token_endpoint)?;
+        let question = IssuerRequest { authorization, form: Some(form(&sent)) };
+        let place = WebAddress::parse(&about.token_endpoint)?;
         let answer = place.ask(question, &self.authorities).await?;
         place::read(&answer).map_err(|error| format!("{}: {error}", about.token_endpoint))
     }
 
     /// What else is said of who has a token.
-    pub(super) async fn ask_about(&self, about: &About, token: &str) -> Result<Value, String> {
-        let question = Question { authorization: format!("Bearer {token}"), form: None };
-        let place = Place::parse(&about.userinfo_endpoint)?;
+    pub(super) async fn ask_about(&self, about: &Discovery, token: &str) -> Result<Value, String> {
+        let question = IssuerRequest { authorization: format!("Bearer {token}"), form: None };
+        let place = WebAddress::parse(&about.userinfo_endpoint)?;
         let answer = place.ask(question, &self.authorities).await?;
         serde_json::from_slice(&answer)
             .map_err(|error| format!("{}: {error}", about.userinfo_endpoint))

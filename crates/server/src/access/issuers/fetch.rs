@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::place::{self, Place, Question};
+use super::place::{self, IssuerRequest, WebAddress};
 
 /// For both answers together.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -20,18 +20,18 @@ const MOST_KEYS: usize = 100;
 
 /// A public key, and the one algorithm that it is for.
 #[derive(Debug)]
-pub(super) struct Key {
+pub(super) struct PublicKey {
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
 }
 
 /// By their ids.
-pub(super) type Keys = HashMap<String, Arc<Key>>;
+pub(super) type Keys = HashMap<String, Arc<PublicKey>>;
 
 /// What an issuer says of itself. Those of jobs have nowhere to log in.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct About {
+pub(super) struct Discovery {
     issuer: String,
     jwks_uri: String,
     /// Where browsers go.
@@ -47,10 +47,10 @@ pub(super) struct About {
     pub(super) authorization_response_iss_parameter_supported: bool,
 }
 
-impl About {
+impl Discovery {
     /// Whether all that it names is reached over TLS, as the issuer is; one on this machine need not be.
     pub(super) fn is_as_safe_as(&self, issuer: &str) -> bool {
-        let is_secure = |url: &str| Place::parse(url).is_ok_and(|place| place.is_secure());
+        let is_secure = |url: &str| WebAddress::parse(url).is_ok_and(|place| place.is_secure());
         let named = [
             &self.jwks_uri,
             &self.authorization_endpoint,
@@ -73,11 +73,12 @@ struct KeySet {
 pub(super) async fn all(
     issuer: &str,
     authorities: &[CertificateDer<'static>],
-) -> Result<(Keys, About), String> {
-    let get = async |url: &str| Place::parse(url)?.ask(Question::default(), authorities).await;
+) -> Result<(Keys, Discovery), String> {
+    let get =
+        async |url: &str| WebAddress::parse(url)?.ask(IssuerRequest::default(), authorities).await;
     let both = async {
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let about: About =
+        let about: Discovery =
             place::read(&get(&url).await?).map_err(|error| format!("{url}: {error}"))?;
         if about.issuer != issuer {
             return Err(format!("{url} is of the issuer {:?}", about.issuer));
@@ -104,7 +105,7 @@ pub(super) fn read_keys(text: &[u8]) -> Result<Keys, String> {
     if keys.is_empty() { Err("no key for RS256 or ES256".to_owned()) } else { Ok(keys) }
 }
 
-fn usable(key: Jwk) -> Option<(String, Arc<Key>)> {
+fn usable(key: Jwk) -> Option<(String, Arc<PublicKey>)> {
     let algorithm = if matches!(key.algorithm, AlgorithmParameters::RSA(_)) {
         Algorithm::RS256
     } else if let AlgorithmParameters::EllipticCurve(of) = &key.algorithm
@@ -118,5 +119,5 @@ fn usable(key: Jwk) -> Option<(String, Arc<Key>)> {
     let is_for_it = common.key_algorithm.is_none_or(|it| it == algorithm.into())
         && common.public_key_use.as_ref().is_none_or(|it| *it == PublicKeyUse::Signature);
     let read = DecodingKey::from_jwk(&key).ok().filter(|_| is_for_it)?;
-    Some((key.common.key_id?, Arc::new(Key { algorithm, key: read })))
+    Some((key.common.key_id?, Arc::new(PublicKey { algorithm, key: read })))
 }

@@ -25,7 +25,7 @@ const LONGEST_REASON: usize = 200;
 
 /// Where something is on the web: over TLS, or on this machine.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct WebAddress {
     is_secure: bool,
     host: String,
     port: u16,
@@ -34,7 +34,7 @@ pub(crate) struct Place {
 
 /// What an issuer is asked beside the address.
 #[derive(Debug, Default)]
-pub(super) struct Question {
+pub(super) struct IssuerRequest {
     /// `Authorization`; empty: none.
     pub(super) authorization: String,
     /// Sent as a form; `None`: it is a `GET`.
@@ -43,13 +43,13 @@ pub(super) struct Question {
 
 /// Why an issuer refuses (RFC 6749 §5.2).
 #[derive(Deserialize)]
-struct Refusal {
+struct IssuerError {
     error: String,
     #[serde(default)]
     error_description: String,
 }
 
-impl Place {
+impl WebAddress {
     /// Reads a URL.
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Place {
     /// What is wrong, for an operator.
     pub(super) async fn ask(
         &self,
-        question: Question,
+        question: IssuerRequest,
         authorities: &[CertificateDer<'static>],
     ) -> Result<Bytes, String> {
         let Self { is_secure, host, port, .. } = self;
@@ -104,8 +104,8 @@ impl Place {
         answer.map_err(|why| format!("{host}:{port}{}: {why}", self.path))
     }
 
-    fn request(&self, question: Question) -> Result<Request<Full<Bytes>>, String> {
-        let Question { authorization, form } = question;
+    fn request(&self, question: IssuerRequest) -> Result<Request<Full<Bytes>>, String> {
+        let IssuerRequest { authorization, form } = question;
         let host =
             if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         let mut request = Request::builder()
@@ -126,7 +126,7 @@ impl Place {
 
     async fn answer(
         &self,
-        question: Question,
+        question: IssuerRequest,
         stream: impl AsyncRead + AsyncWrite + Unpin,
     ) -> Result<Bytes, String> {
         let text = |error: hyper::Error| error.to_string();
@@ -166,7 +166,7 @@ pub(super) fn read<T: DeserializeOwned>(answer: &[u8]) -> serde_json::Result<T> 
 
 /// Why something was refused, behind a colon, if the answer says it.
 fn reason(body: &[u8]) -> String {
-    let Ok(Refusal { error, error_description }) = read(body) else {
+    let Ok(IssuerError { error, error_description }) = read(body) else {
         return String::new();
     };
     let said = format!(": {error} {error_description}");
@@ -193,7 +193,7 @@ mod tests {
             ("a.example", None),
             ("", None),
         ] {
-            let read = Place::parse(url).ok();
+            let read = WebAddress::parse(url).ok();
             let read = read.as_ref().map(|it| (it.is_secure, &*it.host, it.port, &*it.path));
             assert_eq!(read, want, "{url}");
         }

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::Said;
-use super::browser::{Arrived, NoLogin, PATIENCE, Tokens, WRONG_GRANT};
-use super::fetch::About;
+use super::IssuerClaims;
+use super::browser::{IssuedTokens, IssuerLogin, NoLogin, PATIENCE, WRONG_GRANT};
+use super::fetch::Discovery;
 use crate::access::records::{Issuer, Login, RefreshToken};
 use crate::access::tokens::random_id;
 use crate::access::{Access, seal};
@@ -50,7 +50,7 @@ impl Silences {
     }
 }
 
-impl Arrived {
+impl IssuerLogin {
     /// What tells the person from all others.
     pub(crate) fn person(&self) -> String {
         self.said.person()
@@ -62,10 +62,10 @@ impl Access {
     /// issuer cannot be asked again.
     pub(crate) fn login_of(
         &self,
-        arrived: &Arrived,
+        arrived: &IssuerLogin,
         before: Option<Login>,
     ) -> Option<(Login, RefreshToken)> {
-        let Arrived { name, said, refresh_token } = arrived;
+        let IssuerLogin { name, said, refresh_token } = arrived;
         let secret = self.settings.secrets.first().filter(|_| !refresh_token.is_empty())?;
         let sealed = seal::seal(secret, &said.person(), refresh_token)?;
         let id = before.map_or_else(random_id, |before| Ok(before.id)).ok()?;
@@ -86,7 +86,7 @@ impl Access {
         silences: &Silences,
     ) -> Later {
         let silent = |why: &str| Later::Silent(why.to_owned());
-        let Some(said) = Said::of_credential(&login.said) else {
+        let Some(said) = IssuerClaims::of_credential(&login.said) else {
             return silent("what was kept is not understood");
         };
         let same = |it: &Issuer| it.url == said.text("iss") && it.audience == said.text("aud");
@@ -130,7 +130,7 @@ impl Access {
         &self,
         issuer: &Issuer,
         refresh_token: &str,
-    ) -> Result<(Arc<About>, Tokens), String> {
+    ) -> Result<(Arc<Discovery>, IssuedTokens), String> {
         let about = self.issuers.about(&issuer.url).await.map_err(|why| match why {
             NoLogin::Issuer(why) | NoLogin::Refused(why) => why,
             NoLogin::Busy => "it was asked just now".to_owned(),
@@ -143,14 +143,14 @@ impl Access {
     /// Whether an issuer says of a person what it said at the login.
     async fn still_says(
         &self,
-        about: &About,
+        about: &Discovery,
         issuer: &Issuer,
-        said: &Said,
-        tokens: &Tokens,
+        said: &IssuerClaims,
+        tokens: &IssuedTokens,
     ) -> Result<bool, String> {
         // Some give no other ID token.
         let mut now = if tokens.id_token.is_empty() {
-            Said(json!({"sub": said.subject()}))
+            IssuerClaims(json!({"sub": said.subject()}))
         } else {
             self.read_id_token(&tokens.id_token, issuer).await?
         };

@@ -19,7 +19,7 @@ use crate::text::pattern::covers;
 /// What a token says that its issuer has signed. As a text it takes the place of a credential's id, which has
 /// no brace: by it a caller is judged anew when rights change.
 #[derive(Debug, Clone)]
-pub(in crate::access) struct Said(pub(super) Value);
+pub(in crate::access) struct IssuerClaims(pub(super) Value);
 
 /// How somebody is called who has logged in by browser.
 const CALLED: &str = "quorate:called";
@@ -31,7 +31,7 @@ const NAMES: [&str; 3] = ["preferred_username", "email", "name"];
 /// Longest that is shown, in characters.
 const LONGEST_NAME: usize = 64;
 
-impl Said {
+impl IssuerClaims {
     /// Reads what takes the place of a credential's id.
     pub(in crate::access) fn of_credential(id: &str) -> Option<Self> {
         if id.starts_with('{') { serde_json::from_str(id).ok().map(Self) } else { None }
@@ -133,7 +133,7 @@ impl Said {
 }
 
 /// What a login by browser makes of an ID token.
-impl Said {
+impl IssuerClaims {
     /// Checks that it was made for a client, and for one login of it.
     ///
     /// # Errors
@@ -215,7 +215,7 @@ impl Said {
 }
 
 /// What an issuer is asked again.
-impl Said {
+impl IssuerClaims {
     /// What tells a person who has logged in by browser from all others.
     pub(in crate::access) fn person(&self) -> String {
         digest_of(&["iss", "aud", "sub"].map(|claim| self.text(claim)).join("\u{2}"))

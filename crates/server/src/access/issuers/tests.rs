@@ -64,7 +64,7 @@ fn who_is_reached_over_tls_names_nothing_that_is_not() {
         let is_as_safe = |issuer: &str, address: &str| {
             let mut about = json!({"jwks_uri": safe, "token_endpoint": safe});
             about[name] = address.into();
-            serde_json::from_value::<About>(about).unwrap().is_as_safe_as(issuer)
+            serde_json::from_value::<Discovery>(about).unwrap().is_as_safe_as(issuer)
         };
         assert!(is_as_safe(URL, &safe), "{name}");
         assert!(!is_as_safe(URL, "http://127.0.0.1:8848/x"), "{name}");
@@ -75,11 +75,11 @@ fn who_is_reached_over_tls_names_nothing_that_is_not() {
 #[test]
 fn what_is_null_in_an_answer_is_not_said() {
     let answer = br#"{"id_token": "a", "access_token": null, "refresh_token": null}"#;
-    let tokens: browser::Tokens = place::read(answer).unwrap();
+    let tokens: browser::IssuedTokens = place::read(answer).unwrap();
     assert_eq!([&*tokens.id_token, &tokens.access_token, &tokens.refresh_token], ["a", "", ""]);
     let about = br#"{"userinfo_endpoint": null, "scopes_supported": null}"#;
-    assert_eq!(place::read::<About>(about).unwrap(), About::default());
-    assert!(place::read::<About>(br#"{"jwks_uri": 1}"#).is_err());
+    assert_eq!(place::read::<Discovery>(about).unwrap(), Discovery::default());
+    assert!(place::read::<Discovery>(br#"{"jwks_uri": 1}"#).is_err());
 }
 
 #[test]
@@ -128,18 +128,20 @@ fn roles_are_those_of_all_entries_that_fit() {
     ];
     let grants = |mut claims: Value| {
         claims["iss"] = URL.into();
-        let said = Said::of_credential(&Said(claims).credential()).unwrap();
+        let said = IssuerClaims::of_credential(&IssuerClaims(claims).credential()).unwrap();
         said.grants(entries.clone().into_iter())
     };
     let both = Some(("c x".to_owned(), ["reader".to_owned(), "writer".to_owned()].into()));
     assert_eq!(grants(json!({"aud": ["p", "q"], "sub": "x", "team": "t"})), both);
     assert_eq!(grants(json!({"aud": "q", "sub": "y", "team": "u"})), None);
     assert_eq!(grants(json!({"aud": "*", "sub": "x"})), None);
-    assert!(["", "0123456789ab", "7", "[]"].iter().all(|id| Said::of_credential(id).is_none()));
-    let until = |end: Value| Said(json!({"exp": end})).until();
+    assert!(
+        ["", "0123456789ab", "7", "[]"].iter().all(|id| IssuerClaims::of_credential(id).is_none())
+    );
+    let until = |end: Value| IssuerClaims(json!({"exp": end})).until();
     let ends = [json!(7), json!(7.5), json!(u64::MAX), json!(1e300), json!(-1), json!("7")];
     assert_eq!(ends.map(until), [7, 7, u64::MAX, 0, 0, 0]);
-    assert_eq!(Said(json!({})).until(), u64::MAX);
+    assert_eq!(IssuerClaims(json!({})).until(), u64::MAX);
 }
 
 #[test]
@@ -153,7 +155,8 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
         scopes: BTreeSet::new(),
     };
     let entries = [entry(&[("groups", "ops-*")]), entry(&[("groups", "dev"), ("sub", "*")])];
-    let mut said = Said(json!({"iss": URL, "aud": ["q", "x"], "sub": "7", "nonce": "n", "exp": 1}));
+    let mut said =
+        IssuerClaims(json!({"iss": URL, "aud": ["q", "x"], "sub": "7", "nonce": "n", "exp": 1}));
     assert!(!said.has_all(&entries));
     assert!(said.learn(json!({"sub": "8", "groups": ["ops-a"]})).is_err());
     let more = json!({"sub": "7", "groups": ["all", "ops-a", "ops-b"], "email": "a@b", "iss": "x"});
@@ -174,7 +177,7 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
 
     // What is proven stays whole, whatever somebody is called.
     let subject = "7".repeat(70);
-    let long = Said(json!({"iss": URL, "sub": subject, "name": "\u{1f600}".repeat(64)}));
+    let long = IssuerClaims(json!({"iss": URL, "sub": subject, "name": "\u{1f600}".repeat(64)}));
     let (name, _) =
         long.in_brief(&entries[1..], "q").grants([("sso", entry(&[]))].into_iter()).unwrap();
     assert!(name.ends_with(&format!("\u{1f600} ({subject})")), "{name}");
@@ -186,10 +189,10 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
         ("\u{2066}ada", None),
         ("a\nda", None),
     ] {
-        assert_eq!(Said(json!({"name": name})).called(), want, "{name:?}");
+        assert_eq!(IssuerClaims(json!({"name": name})).called(), want, "{name:?}");
     }
 
-    let belongs = |claims: Value| Said(claims).belongs("q", "n").err().unwrap_or_default();
+    let belongs = |claims: Value| IssuerClaims(claims).belongs("q", "n").err().unwrap_or_default();
     for (claims, want) in [
         (json!({"sub": "7", "nonce": "n"}), ""),
         (json!({"sub": "7", "nonce": "n", "azp": "q"}), ""),
@@ -214,18 +217,18 @@ fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
         scopes: BTreeSet::new(),
     };
     let told = json!({"iss": URL, "sub": "7", "groups": ["all", "ops-a"], "name": "ada"});
-    let said = Said(told).in_brief(&[entry], "q");
+    let said = IssuerClaims(told).in_brief(&[entry], "q");
     for (now, is_answered, holds) in [
         (json!({"groups": ["ops-a", "new"], "name": "eve"}), true, true),
         (json!({"groups": ["ops-b"]}), true, false),
         (json!({"groups": []}), false, false),
         (json!({"team": "t"}), false, false),
     ] {
-        let now = Said(now);
+        let now = IssuerClaims(now);
         assert_eq!((said.is_answered_by(&now), said.still_holds(&now)), (is_answered, holds));
     }
     let again = said.with_login("id");
     assert!(said.person() == again.person() && said.credential() != again.credential());
-    let other = Said(json!({"iss": URL, "aud": "q", "sub": "8"}));
+    let other = IssuerClaims(json!({"iss": URL, "aud": "q", "sub": "8"}));
     assert_ne!(said.person(), other.person());
 }

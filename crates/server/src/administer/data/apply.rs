@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::about::About;
 use super::config::{is_same, publish};
 use super::difference::difference;
-use super::exports::{self, Naming};
+use super::exports::{self, DefaultNames};
 use super::folder::{Folder, can_be_file};
 use super::name::Name;
-use super::{Desk, PUBLIC, Shown, check_content, saved};
+use super::{Desk, PUBLIC, Printout, check_content, saved};
 use crate::access::rules::RULES_GROUP;
 use crate::administer::show::{complain, text};
 use crate::text::pairs::encoded;
@@ -45,7 +45,7 @@ pub(crate) struct ApplyTask {
     pub(crate) folder: PathBuf,
     pub(crate) encoding: Option<String>,
     /// How the keys of other stores are called here; `None`: only folders are taken.
-    pub(crate) naming: Option<Naming>,
+    pub(crate) naming: Option<DefaultNames>,
     /// What is there and differs is changed.
     pub(crate) replaces: bool,
     /// What is there and no file is removed, in the namespaces that the folder has.
@@ -101,7 +101,7 @@ impl Plan {
 }
 
 impl ApplyTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Shown, String> {
+    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
         let plan = self.plan(desk).await?;
         let count = plan.changes.len();
         if self.is_whole && count > MOST {
@@ -128,7 +128,7 @@ impl ApplyTask {
             if !healthy {
                 all["refused"] = json!(plan.refused);
             }
-            return Ok(Shown { healthy, text: format!("{all:#}\n") });
+            return Ok(Printout { healthy, text: format!("{all:#}\n") });
         }
         let end = match &revisions[..] {
             _ if count == 0 && plan.names.contains_key("kept") => "nothing else is new".to_owned(),
@@ -145,7 +145,7 @@ impl ApplyTask {
         } else {
             ""
         };
-        Ok(Shown { healthy, text: format!("{}{silent}{end}\n", plan.text) })
+        Ok(Printout { healthy, text: format!("{}{silent}{end}\n", plan.text) })
     }
 
     /// What is to be there, of one namespace where one is chosen.

@@ -10,7 +10,7 @@ use super::difference::difference;
 use super::edit::edit;
 use super::folder::{self, Described};
 use super::name::Name;
-use super::{ApplyTask, Desk, Shown, check_content, more, past, saved, time};
+use super::{ApplyTask, Desk, Printout, check_content, more, past, saved, time};
 use crate::administer::good;
 use crate::administer::show::{complain, row, table, text};
 use crate::text::pairs::encoded;
@@ -61,7 +61,7 @@ pub(crate) enum ConfigTask {
     },
     /// Undoes the last change of a configuration, that of a record, or all that one revision wrote.
     RollBack {
-        undo: Undo,
+        undo: UndoTarget,
         is_forced: bool,
     },
     Search {
@@ -94,7 +94,7 @@ pub(crate) enum Other {
 
 /// What is undone.
 #[derive(Debug, Clone)]
-pub(crate) enum Undo {
+pub(crate) enum UndoTarget {
     Last(String),
     Record(u64),
     Revision(u64),
@@ -251,7 +251,7 @@ fn told(desk: &Desk, verb: &str, name: &Name, done: &Value) -> String {
 }
 
 impl ConfigTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Shown, String> {
+    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
         let text = match self {
             Self::List { query, most } => list(desk, &query, most).await?,
             Self::Get { name, revision: Some(revision) } => {
@@ -294,7 +294,7 @@ impl ConfigTask {
                         Some(why) => (false, format!("would be refused: {why}")),
                     };
                     let text = desk.told(&report, format!("{shown}{end}\n"));
-                    return Ok(Shown { healthy, text });
+                    return Ok(Printout { healthy, text });
                 }
                 let verb = if live.0.is_null() { "created" } else { "changed" };
                 told(desk, verb, &name, &desk.change(&[change], waits).await?)
@@ -399,7 +399,7 @@ async fn listeners(desk: &Desk, name: &Name) -> Result<String, String> {
 }
 
 /// Shows each change until it is told to end.
-async fn watch(desk: &Desk, name: &Name) -> Result<Shown, String> {
+async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
     let mut shown: Option<Live> = None;
     desk.watch(
         |event| {

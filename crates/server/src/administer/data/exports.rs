@@ -16,7 +16,7 @@ use crate::text::base64;
 
 /// Where names come from that the file does not say.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Naming {
+pub(crate) struct DefaultNames {
     /// Keys of others begin with it, and names have it not.
     pub(crate) prefix: String,
     /// Of keys without a part before their last one.
@@ -25,7 +25,7 @@ pub(crate) struct Naming {
 
 /// A pair as Consul and etcd write it: the latter also has its key in Base64.
 #[derive(Deserialize)]
-struct Pair {
+struct ExportedPair {
     key: String,
     #[serde(default)]
     value: Option<String>,
@@ -33,11 +33,11 @@ struct Pair {
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Pairs {
+enum ExportedPairs {
     /// `consul kv export`
-    Consul(Vec<Pair>),
+    Consul(Vec<ExportedPair>),
     /// `etcdctl get -w json`
-    Etcd { kvs: Vec<Pair> },
+    Etcd { kvs: Vec<ExportedPair> },
 }
 
 /// Reads one file.
@@ -47,7 +47,7 @@ enum Pairs {
 pub(super) fn read(
     path: &Path,
     namespace: &str,
-    naming: &Naming,
+    naming: &DefaultNames,
     encoding: Option<&str>,
 ) -> Result<Folder, String> {
     let shown = path.display();
@@ -62,9 +62,9 @@ pub(super) fn read(
     Ok(Folder { files, namespaces: [namespace.to_owned()].into() })
 }
 
-type Files = BTreeMap<Name, (String, About)>;
+type ExportedFiles = BTreeMap<Name, (String, About)>;
 
-fn of_archive(bytes: &[u8], namespace: &str) -> Result<Files, String> {
+fn of_archive(bytes: &[u8], namespace: &str) -> Result<ExportedFiles, String> {
     let Archive { items, unrecognized } =
         archive::read(bytes, &mut |_| true).map_err(|error| error.to_string())?;
     let wrong = unrecognized.first().map(|it| match it {
@@ -108,8 +108,8 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
         format!("{error}: what consul kv export and etcdctl get -w json write can be read")
     })?;
     let (pairs, has_plain_keys) = match read {
-        Pairs::Consul(pairs) => (pairs, true),
-        Pairs::Etcd { kvs } => (kvs, false),
+        ExportedPairs::Consul(pairs) => (pairs, true),
+        ExportedPairs::Etcd { kvs } => (kvs, false),
     };
     let decoded = |key: &str, text: &str| {
         let bytes = base64::decoded(text);
@@ -119,7 +119,7 @@ fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     };
     // A key without a value is a folder.
     let filled = pairs.into_iter().filter(|pair| !pair.key.ends_with('/'));
-    let read = |pair: Pair| {
+    let read = |pair: ExportedPair| {
         let key = if has_plain_keys { pair.key.clone() } else { decoded(&pair.key, &pair.key)? };
         let value = decoded(&key, &pair.value.unwrap_or_default())?;
         Ok((key, value))
@@ -144,8 +144,12 @@ fn lines(text: &str) -> Result<Vec<(String, String)>, String> {
 
 /// What is before the first `/` of a key is the group, and the others that follow become points: no name can have
 /// them.
-fn named(pairs: Vec<(String, String)>, namespace: &str, naming: &Naming) -> Result<Files, String> {
-    let mut files = Files::new();
+fn named(
+    pairs: Vec<(String, String)>,
+    namespace: &str,
+    naming: &DefaultNames,
+) -> Result<ExportedFiles, String> {
+    let mut files = ExportedFiles::new();
     let prefix = naming.prefix.trim_matches('/');
     for (key, value) in pairs {
         let plain = key.trim_start_matches('/');
@@ -171,7 +175,7 @@ fn named(pairs: Vec<(String, String)>, namespace: &str, naming: &Naming) -> Resu
 mod tests {
     use super::*;
 
-    fn read_as(text: &str, naming: &Naming) -> Result<Vec<(String, String)>, String> {
+    fn read_as(text: &str, naming: &DefaultNames) -> Result<Vec<(String, String)>, String> {
         let files = named(pairs(text)?, "dev", naming)?;
         Ok(files.into_iter().map(|(name, (content, _))| (name.to_string(), content)).collect())
     }
@@ -181,15 +185,15 @@ mod tests {
         let consul = r#"[{"key":"config/orders/","flags":0,"value":""},
             {"key":"config/orders/db/url","flags":0,"value":"YQ=="},
             {"key":"config/b","flags":0,"value":"Yg=="},{"key":"configuration/x","value":"eA=="}]"#;
-        let naming = Naming { prefix: "config/".to_owned(), group: Some("G".to_owned()) };
+        let naming = DefaultNames { prefix: "config/".to_owned(), group: Some("G".to_owned()) };
         let pair = |name: &str, content: &str| (name.to_owned(), content.to_owned());
         let want = vec![pair("dev/G/b", "b"), pair("dev/orders/db.url", "a")];
         assert_eq!(read_as(consul, &naming), Ok(want));
         let etcd = r#"{"header":{"revision":3},"kvs":[{"key":"L2EvYg==","version":1,"value":"YQ=="}],"count":1}"#;
-        assert_eq!(read_as(etcd, &Naming::default()), Ok(vec![pair("dev/a/b", "a")]));
+        assert_eq!(read_as(etcd, &DefaultNames::default()), Ok(vec![pair("dev/a/b", "a")]));
         let lines = "# what\r\na/b = x=y\r\n\r\nc=\r\n";
         let want = vec![pair("dev/DEFAULT_GROUP/c", ""), pair("dev/a/b", "x=y")];
-        assert_eq!(read_as(lines, &Naming::default()), Ok(want));
+        assert_eq!(read_as(lines, &DefaultNames::default()), Ok(want));
     }
 
     #[test]
@@ -201,7 +205,7 @@ mod tests {
             ("a/b/c=1\na/b.c=2\n", "a/b.c: another key is called dev/a/b.c, too"),
             ("# nothing\n", "it has no key"),
         ] {
-            let told = read_as(text, &Naming::default()).unwrap_err();
+            let told = read_as(text, &DefaultNames::default()).unwrap_err();
             assert!(told.contains(why), "{text}: {told}");
         }
     }

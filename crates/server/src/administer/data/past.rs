@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 
-use super::config::{Other, Saved, Undo, name_of};
+use super::config::{Other, Saved, UndoTarget, name_of};
 use super::difference::difference;
 use super::name::Name;
-use super::{Desk, Shown, more, saved, time};
+use super::{Desk, Printout, more, saved, time};
 use crate::administer::show::{row, table, text};
 use crate::text::pairs::encoded;
 
@@ -63,7 +63,7 @@ pub(super) async fn at(desk: &Desk, name: &Name, revision: u64) -> Result<String
 }
 
 /// Like `diff`: not healthy when something differs.
-pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Shown, String> {
+pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Printout, String> {
     let live = desk.live(name).await?;
     let content = live.content().unwrap_or_default();
     let title = name.to_string();
@@ -97,7 +97,7 @@ pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Shown
     };
     let healthy = text.is_empty();
     let report = json!({"equal": healthy, "difference": text});
-    Ok(Shown { healthy, text: desk.told(&report, text) })
+    Ok(Printout { healthy, text: desk.told(&report, text) })
 }
 
 pub(super) async fn history(
@@ -125,16 +125,22 @@ pub(super) async fn history(
     }))
 }
 
-pub(super) async fn roll_back(desk: &Desk, undo: Undo, is_forced: bool) -> Result<String, String> {
+pub(super) async fn roll_back(
+    desk: &Desk,
+    undo: UndoTarget,
+    is_forced: bool,
+) -> Result<String, String> {
     let (mut wanted, what) = match undo {
-        Undo::Revision(revision) => {
+        UndoTarget::Revision(revision) => {
             (json!({"revision": revision}), format!("undid revision {revision}"))
         }
-        Undo::Record(id) if is_forced => {
+        UndoTarget::Record(id) if is_forced => {
             (json!({"history": id}), format!("put back what record {id} shows"))
         }
-        Undo::Record(id) => (json!({"history": id}), format!("undid the change of record {id}")),
-        Undo::Last(name) => {
+        UndoTarget::Record(id) => {
+            (json!({"history": id}), format!("undid the change of record {id}"))
+        }
+        UndoTarget::Last(name) => {
             let name = desk.name(&name)?;
             let records = records(desk, &name).await?;
             let last = records.first().cloned().unwrap_or_default();

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::name::Name;
-use super::{Desk, PAGE, PUBLIC, Shown, more};
+use super::{Desk, PAGE, PUBLIC, Printout, more};
 use crate::administer::show::{row, table, text};
 use crate::text::pairs::encoded;
 
@@ -26,7 +26,7 @@ pub(crate) enum InstanceChange {
 const PATH: &str = "/quorate/v1/services";
 
 impl ServiceTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Shown, String> {
+    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
         match self {
             Self::List { query, most } => {
                 let path = format!("{PATH}?{}{query}", desk.bounds());

@@ -9,14 +9,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::AT_ONCE;
-use super::inventory::{Inventory, Source};
+use super::inventory::{Inventory, SourceConfig};
 use super::progress::Progress;
-use super::services::{Compared, compare, copy_service};
+use super::services::{ServiceComparison, compare, copy_service};
 use crate::administer::data::{
     About, Desk, Live, Name, NamespaceTask, check_content, has, is_same, parts, publish,
 };
 use crate::administer::good;
-use crate::administer::import::Report as AccessReport;
+use crate::administer::import::AccessReport;
 use crate::administer::nacos::{Nacos, Release};
 use crate::administer::show::text;
 use crate::operations::naming::switches::Switches;
@@ -51,7 +51,7 @@ pub(super) struct Tally {
 
 /// What came of all of it.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Report {
+pub(super) struct CopyReport {
     pub(super) kinds: Vec<(&'static str, Tally)>,
     pub(super) access: Option<AccessReport>,
     pub(super) notes: Vec<String>,
@@ -67,7 +67,7 @@ pub(super) struct Copier<'a> {
 }
 
 impl Copier<'_> {
-    pub(super) async fn copy(&self, from: &Inventory) -> Result<Report, String> {
+    pub(super) async fn copy(&self, from: &Inventory) -> Result<CopyReport, String> {
         let kinds = vec![
             ("namespaces", self.namespaces(from).await?),
             ("configurations", self.configs(from).await?),
@@ -82,7 +82,7 @@ impl Copier<'_> {
                 Some(tables.take_over(server, self.replaces, self.is_dry_run).await?)
             }
         };
-        Ok(Report { kinds, access, notes: from.notes.clone() })
+        Ok(CopyReport { kinds, access, notes: from.notes.clone() })
     }
 
     async fn namespaces(&self, from: &Inventory) -> Result<Tally, String> {
@@ -128,7 +128,7 @@ impl Copier<'_> {
         let mut tally = Tally { found: from.configs.len(), ..Tally::default() };
         let (mut new, mut changes) = (Vec::new(), Vec::new());
         for (name, source) in &from.configs {
-            let Source { content, about, versions, .. } = source;
+            let SourceConfig { content, about, versions, .. } = source;
             if let Err(why) = name.check().and_then(|()| check_content(name, content)) {
                 tally.refused.push(why);
                 continue;
@@ -276,8 +276,8 @@ impl Copier<'_> {
             let there = self.here.service(&service.name).await?;
             progress.step();
             let compared = compare(service, there.as_ref());
-            let is_kept = compared == Compared::Different && !self.replaces;
-            if compared == Compared::Same || is_kept || self.is_dry_run {
+            let is_kept = compared == ServiceComparison::Different && !self.replaces;
+            if compared == ServiceComparison::Same || is_kept || self.is_dry_run {
                 return Ok::<_, String>((service, compared, Ok(())));
             }
             let done = copy_service(self.here, service, there.as_ref()).await;
@@ -287,11 +287,13 @@ impl Copier<'_> {
         while let Some((service, compared, done)) = work.try_next().await? {
             match (compared, done) {
                 (_, Err(why)) => tally.refused.push(format!("{}: {why}", service.name)),
-                (Compared::Same, Ok(())) => tally.same += 1,
-                (Compared::Different, Ok(())) if !self.replaces => {
+                (ServiceComparison::Same, Ok(())) => tally.same += 1,
+                (ServiceComparison::Different, Ok(())) if !self.replaces => {
                     tally.different.push(service.name.to_string());
                 }
-                (Compared::Different | Compared::Absent, Ok(())) => tally.copied += 1,
+                (ServiceComparison::Different | ServiceComparison::Absent, Ok(())) => {
+                    tally.copied += 1
+                }
             }
         }
         Ok(tally)
@@ -353,8 +355,8 @@ fn shown(name: &Name, release: &Release) -> String {
 }
 
 /// The publish of one content of a configuration that is not here: first the oldest, at last what is live there.
-fn step_of(name: &Name, source: &Source, number: usize) -> Option<Value> {
-    let Source { content, about, versions, .. } = source;
+fn step_of(name: &Name, source: &SourceConfig, number: usize) -> Option<Value> {
+    let SourceConfig { content, about, versions, .. } = source;
     let before = match number.checked_sub(1) {
         None => Live::new(Value::Null),
         Some(last) => {
@@ -378,7 +380,7 @@ mod tests {
     fn earlier_contents_come_first_and_each_upon_the_last() {
         let name = Name::new("public", "G", "a");
         let versions = ["1", "2"].map(str::to_owned).to_vec();
-        let source = Source { content: "3".to_owned(), versions, ..Source::default() };
+        let source = SourceConfig { content: "3".to_owned(), versions, ..SourceConfig::default() };
         let steps: Vec<_> = (0..).map_while(|number| step_of(&name, &source, number)).collect();
         let said = |key: &str| steps.iter().map(|it| text(&it["publish"][key])).collect::<Vec<_>>();
         assert_eq!(said("content"), ["1", "2", "3"]);

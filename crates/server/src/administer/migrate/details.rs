@@ -7,7 +7,7 @@ use std::ops::Bound;
 use futures_util::{StreamExt, stream};
 
 use super::AT_ONCE;
-use super::sides::{Change, Side, Sides, change, tell};
+use super::sides::{ChangedSide, Side, Sides, change, tell};
 use crate::administer::data::{About, Live, Name};
 use crate::administer::nacos::Release;
 use crate::clock::unix_ms;
@@ -17,14 +17,14 @@ const AT_A_LOOK: usize = 100;
 
 /// What all releases of Nacos tell of a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Said {
+struct CommonDetails {
     content_type: String,
     description: String,
     tags: BTreeSet<String>,
     app: String,
 }
 
-impl Said {
+impl CommonDetails {
     fn of(live: &Live) -> Self {
         let said = |key| live.text(key).unwrap_or_default().to_owned();
         let tags = said("configTags");
@@ -68,7 +68,7 @@ type Beta = Option<(Release, String)>;
 /// See the module.
 pub(super) struct Details {
     /// What each side said at the last look.
-    said: BTreeMap<Name, [Said; 2]>,
+    said: BTreeMap<Name, [CommonDetails; 2]>,
     /// The releases that either side had.
     betas: BTreeMap<Name, [Beta; 2]>,
     /// Whose turn it was last.
@@ -96,7 +96,7 @@ impl Details {
 
     /// Both sides have been given the same.
     pub(super) fn note(&mut self, name: &Name, live: &Live) {
-        let said = Said::of(live);
+        let said = CommonDetails::of(live);
         self.said.insert(name.clone(), [said.clone(), said]);
     }
 
@@ -170,16 +170,16 @@ impl Details {
         name: &Name,
         lives: [Live; 2],
     ) -> Result<(), String> {
-        let mut now = lives.each_ref().map(Said::of);
+        let mut now = lives.each_ref().map(CommonDetails::of);
         let changed = match self.said.get(name) {
             Some(before) => change(&now, before),
-            None if now[0] == now[1] => Change::None,
-            None => Change::Both,
+            None if now[0] == now[1] => ChangedSide::None,
+            None => ChangedSide::Both,
         };
         let side = match changed {
-            Change::None => None,
-            Change::At(side) => Some(side),
-            Change::Both => {
+            ChangedSide::None => None,
+            ChangedSide::At(side) => Some(side),
+            ChangedSide::Both => {
                 let [old, new] = lives.each_ref().map(|live| live.number("modifyTime"));
                 let is_copy = self.is_copy && old.max(new) < self.begun;
                 Some(if is_copy || old >= new { Side::There } else { Side::Here })
@@ -191,7 +191,7 @@ impl Details {
             let content = from.content().unwrap_or_default();
             other.publish(name, (content, &about(from, to, name)), to.md5().as_deref()).await?;
             tell(&format!("{name}: what is said of it is taken over from {}", side.shown()));
-            *side.other().of(now.each_mut()) = Said::of(&other.config(name).await?);
+            *side.other().of(now.each_mut()) = CommonDetails::of(&other.config(name).await?);
         }
         self.said.insert(name.clone(), now);
         Ok(())
@@ -206,9 +206,9 @@ impl Details {
     ) -> Result<(), String> {
         let before = self.betas.remove(name).unwrap_or_default();
         let side = match change(&now, &before) {
-            Change::None => None,
-            Change::At(side) => Some(side),
-            Change::Both => Some(Side::There),
+            ChangedSide::None => None,
+            ChangedSide::At(side) => Some(side),
+            ChangedSide::Both => Some(Side::There),
         };
         if let Some(side) = side {
             let other = side.other().of(sides);
@@ -272,7 +272,7 @@ mod tests {
         let about = about(&from, &to, &name);
         let said = [&about.content_type, &about.description, &about.tags, &about.r#use];
         assert_eq!(said.map(|it| it.as_deref()), [Some("yaml"), Some(""), Some("a"), Some("u")]);
-        let tags = |text: &str| Said::of(&Live::new(json!({"configTags": text})));
+        let tags = |text: &str| CommonDetails::of(&Live::new(json!({"configTags": text})));
         assert_eq!(tags("a,b"), tags("b, a"));
     }
 
@@ -281,7 +281,7 @@ mod tests {
         let name = Name::new("public", "G", "a");
         let [text, toml, yaml] =
             ["text", "toml", "yaml"].map(|known| Live::new(json!({"type": known})));
-        assert_eq!(Said::of(&text), Said::of(&toml));
+        assert_eq!(CommonDetails::of(&text), CommonDetails::of(&toml));
         for (from, to, want) in
             [(&text, &toml, "toml"), (&toml, &text, "toml"), (&text, &yaml, "text")]
         {

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use super::details::{Details, about};
 use super::inventory::Choice;
-use super::mirror::{Mirror, Registered};
+use super::mirror::{ClusterInstances, Mirror};
 use super::persistent::Persistent;
 use super::sides::{Side, Sides, seems_ill, tell};
 use super::{is_marker, marker};
 use crate::access::tokens::random_text;
-use crate::administer::Shown;
+use crate::administer::Printout;
 use crate::administer::data::{About, Desk, Live, Name, PUBLIC, publish};
 use crate::administer::nacos::Nacos;
 use crate::administer::show::complain;
@@ -114,17 +114,17 @@ impl Marker<'_> {
     }
 
     /// Why this process is to follow no more, if so.
-    async fn end(&self) -> Option<End> {
+    async fn end(&self) -> Option<FollowEnd> {
         let live = self.desk.live(&marker()).await.ok()?;
-        let Some(text) = live.content() else { return Some(End::Finished) };
+        let Some(text) = live.content() else { return Some(FollowEnd::Finished) };
         let read: Value = serde_json::from_str(text).unwrap_or_default();
-        (read["follower"] != self.known["follower"]).then_some(End::Replaced)
+        (read["follower"] != self.known["follower"]).then_some(FollowEnd::Replaced)
     }
 }
 
 /// Why nothing follows any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum FollowEnd {
     /// The process was told to.
     Told,
     /// By `quorate migrate finish`.
@@ -140,7 +140,7 @@ pub(super) async fn follow(
     here: Nacos,
     choice: &Choice,
     (every, trusts_losses): (Duration, bool),
-) -> Result<Shown, String> {
+) -> Result<Printout, String> {
     let text = desk.live(&marker()).await?.content().map(str::to_owned);
     let read: Value =
         text.as_deref().and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
@@ -207,22 +207,22 @@ pub(super) async fn follow(
     };
     let end = tokio::select! {
         end = look => end,
-        _ = ended.recv() => End::Told,
-        _ = interrupted.recv() => End::Told,
+        _ = ended.recv() => FollowEnd::Told,
+        _ = interrupted.recv() => FollowEnd::Told,
         never = of_there.beat(&here) => match never {},
         never = of_here.beat(&there) => match never {},
     };
-    if end == End::Replaced {
+    if end == FollowEnd::Replaced {
         // That one shows the instances by now.
         return Err("another quorate migrate follow has taken over".to_owned());
     }
-    if end == End::Told && follower.looked_at > 0 {
+    if end == FollowEnd::Told && follower.looked_at > 0 {
         let noted = marker.note(follower.looked_at, &follower.unsettled).await;
         noted.unwrap_or_else(|why| follower.complain(&why));
     }
     of_there.withdraw(&here).await;
     of_here.withdraw(&there).await;
-    let why = if end == End::Told { "told to end" } else { "finished" };
+    let why = if end == FollowEnd::Told { "told to end" } else { "finished" };
     Ok(format!("{why}: each side shows its own instances alone\n").into())
 }
 
@@ -270,8 +270,8 @@ impl Follower<'_> {
         let compared = self.look_at_configs(&namespaces).await;
         let is_compared = compared.is_ok();
         let [old, new] = self.sides;
-        let there = Registered::at(old, &namespaces).await?;
-        let here = Registered::at(new, &namespaces).await?;
+        let there = ClusterInstances::at(old, &namespaces).await?;
+        let here = ClusterInstances::at(new, &namespaces).await?;
         let mut wrong = Vec::new();
         wrong.extend(of_there.show(&there, &here, new).await.err());
         wrong.extend(of_here.show(&here, &there, old).await.err());

@@ -8,12 +8,12 @@ use serde_json::Value;
 use super::progress::Progress;
 use super::{AT_ONCE, is_marker};
 use crate::administer::data::{About, Name, PUBLIC};
-use crate::administer::import::Tables;
-use crate::administer::nacos::{Nacos, Release, Row, Service};
+use crate::administer::import::AccessTables;
+use crate::administer::nacos::{ColumnValues, Nacos, NacosService, Release};
 
 /// A configuration, and what belongs to it.
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(super) struct SourceConfig {
     pub(super) content: String,
     pub(super) about: About,
     /// What it was before, the oldest first.
@@ -26,11 +26,11 @@ pub(super) struct Source {
 pub(super) struct Inventory {
     /// What people call them and what they are for, by their ids; the public one is not among them.
     pub(super) namespaces: BTreeMap<String, [String; 2]>,
-    pub(super) configs: BTreeMap<Name, Source>,
-    pub(super) services: Vec<Service>,
+    pub(super) configs: BTreeMap<Name, SourceConfig>,
+    pub(super) services: Vec<NacosService>,
     /// `Null`: they are not known.
     pub(super) switches: Value,
-    pub(super) access: Option<Tables>,
+    pub(super) access: Option<AccessTables>,
     /// What could not be read, as sentences.
     pub(super) notes: Vec<String>,
 }
@@ -90,11 +90,11 @@ impl Inventory {
         let mut read = stream::iter(read).buffer_unordered(AT_ONCE);
         while let Some((name, source)) = read.try_next().await? {
             match source {
-                Read::Whole(source) => drop(all.configs.insert(name, *source)),
-                Read::Decrypted => all.notes.push(format!(
+                ReadOutcome::Whole(source) => drop(all.configs.insert(name, *source)),
+                ReadOutcome::Decrypted => all.notes.push(format!(
                     "{name}: a plugin there decrypts it for whoever reads: take it from the tables"
                 )),
-                Read::Gone => {}
+                ReadOutcome::Gone => {}
             }
         }
         drop(read);
@@ -112,7 +112,7 @@ impl Inventory {
                 Ok(switches) => all.switches = switches,
                 Err(why) => all.notes.push(format!("switches: {why}")),
             }
-            match Tables::of(nacos).await {
+            match AccessTables::of(nacos).await {
                 Ok(tables) => all.access = Some(tables),
                 Err(why) => all.notes.push(format!("users and roles: {why}")),
             }
@@ -126,7 +126,10 @@ impl Inventory {
     }
 
     /// Reads the tables of its database. Services are not in them.
-    pub(super) fn of_tables(mut tables: BTreeMap<String, Vec<Row>>, choice: &Choice) -> Self {
+    pub(super) fn of_tables(
+        mut tables: BTreeMap<String, Vec<ColumnValues>>,
+        choice: &Choice,
+    ) -> Self {
         let mut all = Self::default();
         let mut rows = |name: &str| tables.remove(name).unwrap_or_default();
         for row in rows("tenant_info") {
@@ -147,7 +150,8 @@ impl Inventory {
                 schema: said("c_schema"),
                 encrypted_data_key: said("encrypted_data_key"),
             };
-            all.configs.insert(name(&row), Source { content, about, ..Source::default() });
+            all.configs
+                .insert(name(&row), SourceConfig { content, about, ..SourceConfig::default() });
         }
         for row in rows("config_tags_relation") {
             if let Some(source) = all.configs.get_mut(&name(&row)) {
@@ -158,7 +162,7 @@ impl Inventory {
                 tags.push_str(&text(&row, "tag_name"));
             }
         }
-        let mut release = |row: &Row, release: Option<Release>| {
+        let mut release = |row: &ColumnValues, release: Option<Release>| {
             let source = all.configs.get_mut(&name(row));
             if let (Some(source), Some(release)) = (source, release)
                 && source.releases.iter().all(|(known, _)| *known != release)
@@ -194,13 +198,13 @@ impl Inventory {
         let mut access = |name: &str| rows(name);
         let [users, roles, permissions] = ["users", "roles", "permissions"].map(&mut access);
         if choice.namespaces.is_empty() && !users.is_empty() {
-            all.access = Some(Tables { users, roles, permissions });
+            all.access = Some(AccessTables { users, roles, permissions });
         }
         all
     }
 }
 
-impl Source {
+impl SourceConfig {
     /// Keeps so many earlier contents, none of them as the one after it.
     fn tidy(&mut self, most: usize) {
         self.versions.dedup();
@@ -211,12 +215,12 @@ impl Source {
     }
 }
 
-fn text(row: &Row, column: &str) -> String {
+fn text(row: &ColumnValues, column: &str) -> String {
     row.get(column).cloned().unwrap_or_default()
 }
 
 /// The name of what a row of a table is about.
-fn name(row: &Row) -> Name {
+fn name(row: &ColumnValues) -> Name {
     let [namespace, group, data_id] =
         ["tenant_id", "group_id", "data_id"].map(|column| text(row, column));
     Name::new(if namespace.is_empty() { PUBLIC } else { &namespace }, &group, &data_id)
@@ -235,35 +239,38 @@ fn of_rule(text: &str) -> Option<Release> {
 }
 
 /// What came of reading one.
-enum Read {
-    Whole(Box<Source>),
+enum ReadOutcome {
+    Whole(Box<SourceConfig>),
     Decrypted,
     /// It was removed meanwhile.
     Gone,
 }
 
-async fn source(nacos: &Nacos, name: &Name, versions: usize) -> Result<Read, String> {
+async fn source(nacos: &Nacos, name: &Name, versions: usize) -> Result<ReadOutcome, String> {
     let live = nacos.config(name).await?;
-    let Some(content) = live.content() else { return Ok(Read::Gone) };
+    let Some(content) = live.content() else { return Ok(ReadOutcome::Gone) };
     if live.is_decrypted() {
-        return Ok(Read::Decrypted);
+        return Ok(ReadOutcome::Decrypted);
     }
-    let mut source =
-        Source { content: content.to_owned(), about: About::of(&live, name), ..Source::default() };
+    let mut source = SourceConfig {
+        content: content.to_owned(),
+        about: About::of(&live, name),
+        ..SourceConfig::default()
+    };
     source.releases.extend(nacos.beta(name).await?);
     if versions > 0 {
         // A record more, since the newest may have what is live.
         source.versions = nacos.versions(name, versions + 1).await?;
         source.tidy(versions);
     }
-    Ok(Read::Whole(Box::new(source)))
+    Ok(ReadOutcome::Whole(Box::new(source)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn rows(names: &[&str], rows: &[&[&str]]) -> Vec<Row> {
+    fn rows(names: &[&str], rows: &[&[&str]]) -> Vec<ColumnValues> {
         let row = |row: &&[&str]| {
             names
                 .iter()

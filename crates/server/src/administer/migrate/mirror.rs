@@ -25,21 +25,21 @@ const LIFE: [(&str, &str); 2] =
     [("preserved.heart.beat.timeout", "20000"), ("preserved.ip.delete.timeout", "40000")];
 
 /// An instance of a service, and where it is.
-pub(super) type Place = (Name, (String, u64, String));
-type Instances = BTreeMap<Place, Instance>;
+pub(super) type InstancePlace = (Name, (String, u64, String));
+type Instances = BTreeMap<InstancePlace, Instance>;
 
 /// The instances of a cluster.
 #[derive(Default)]
-pub(super) struct Registered {
+pub(super) struct ClusterInstances {
     /// Those that came there with their processes.
     own: Instances,
     /// Those that are only shown there.
-    shown: BTreeSet<Place>,
+    shown: BTreeSet<InstancePlace>,
     /// Those that do not live with a process.
     pub(super) persistent: Instances,
 }
 
-impl Registered {
+impl ClusterInstances {
     /// Asks a cluster for those of some namespaces.
     pub(super) async fn at(nacos: &Nacos, namespaces: &BTreeSet<String>) -> Result<Self, String> {
         let mut services = Vec::new();
@@ -106,8 +106,8 @@ impl Mirror {
     /// Has one side show the instances of the other as they are now.
     pub(super) async fn show(
         &self,
-        from: &Registered,
-        there: &Registered,
+        from: &ClusterInstances,
+        there: &ClusterInstances,
         to: &Nacos,
     ) -> Result<(), String> {
         let wanted = from.own.iter().filter(|(place, instance)| {
@@ -116,7 +116,7 @@ impl Mirror {
         let wanted: Instances =
             wanted.map(|(place, instance)| (place.clone(), self.marked(instance))).collect();
         let held = self.held.lock().clone();
-        let is_new = |(place, instance): &(&Place, &Instance)| {
+        let is_new = |(place, instance): &(&InstancePlace, &Instance)| {
             held.get(*place) != Some(*instance) || !there.shown.contains(*place)
         };
         let new = wanted.iter().filter(is_new).map(|(place, instance)| async move {

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hyper::Method;
 
-use super::mirror::{Place, Registered};
-use super::sides::{Change, Side, Sides, change, seems_ill, tell};
+use super::mirror::{ClusterInstances, InstancePlace};
+use super::sides::{ChangedSide, Side, Sides, change, seems_ill, tell};
 use crate::administer::nacos::{Instance, Nacos};
 
 /// See the module. What each side had at the last look.
 #[derive(Default)]
-pub(super) struct Persistent(BTreeMap<Place, [Option<Instance>; 2]>);
+pub(super) struct Persistent(BTreeMap<InstancePlace, [Option<Instance>; 2]>);
 
 /// What is said of an instance. Each cluster finds out by itself how it is.
 fn said(instance: &Instance) -> Instance {
     Instance { is_healthy: true, ..instance.clone() }
 }
 
-async fn find(nacos: &Nacos, (name, place): &Place) -> Result<Option<Instance>, String> {
+async fn find(nacos: &Nacos, (name, place): &InstancePlace) -> Result<Option<Instance>, String> {
     let service = nacos.service(name).await?;
     let mut all = service.iter().flat_map(|service| service.persistent());
     Ok(all.find(|it| it.place() == *place).map(said))
@@ -29,7 +29,7 @@ impl Persistent {
     pub(super) async fn look(
         &mut self,
         sides: Sides<'_>,
-        registered: [&Registered; 2],
+        registered: [&ClusterInstances; 2],
         trusts_losses: bool,
     ) -> Result<(), String> {
         let held = registered.map(|it| &it.persistent);
@@ -46,15 +46,15 @@ impl Persistent {
             }
         }
         let places = held.into_iter().flat_map(BTreeMap::keys).chain(self.0.keys());
-        let places: BTreeSet<Place> = places.cloned().collect();
+        let places: BTreeSet<InstancePlace> = places.cloned().collect();
         let mut failed = Ok(());
         for place in places {
             let mut now = held.map(|it| it.get(&place).map(said));
             let before = self.0.get(&place).cloned().unwrap_or_default();
             let side = match change(&now, &before) {
-                Change::None => None,
-                Change::At(side) => Some(side),
-                Change::Both => Some(Side::There),
+                ChangedSide::None => None,
+                ChangedSide::At(side) => Some(side),
+                ChangedSide::Both => Some(Side::There),
             };
             if let Some(side) = side {
                 // The other cluster knows best how it is there; until it has looked, this one does.
@@ -82,7 +82,7 @@ impl Persistent {
 /// Has the other side have what this one has. Gives what both have then.
 async fn carry(
     sides: Sides<'_>,
-    place: &Place,
+    place: &InstancePlace,
     side: Side,
     now: [Option<&Instance>; 2],
     is_healthy: bool,

@@ -2,17 +2,17 @@
 
 use hyper::Method;
 
-use crate::administer::nacos::{Cluster, Instance, Nacos, Service, is_filled};
+use crate::administer::nacos::{Instance, Nacos, NacosCluster, NacosService, is_filled};
 
 /// A service beside the one of the same name here. `Absent`: there is none, or an empty one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Compared {
+pub(super) enum ServiceComparison {
     Same,
     Different,
     Absent,
 }
 
-impl Service {
+impl NacosService {
     /// Whether a person has made it or said something of it. Others come and go with their instances.
     pub(super) fn is_made(&self) -> bool {
         let is_empty = self.instances.is_empty() && self.is_ephemeral != Some(true);
@@ -22,7 +22,7 @@ impl Service {
     fn is_special(&self) -> bool {
         self.threshold > 0.0
             || is_filled(&self.metadata)
-            || self.clusters.iter().any(Cluster::is_special)
+            || self.clusters.iter().any(NacosCluster::is_special)
     }
 
     pub(super) fn persistent(&self) -> impl Iterator<Item = &Instance> {
@@ -39,10 +39,10 @@ fn is_alike(one: &Instance, other: &Instance) -> bool {
 }
 
 /// Whether all that is wanted is there: what is here besides does not count.
-pub(super) fn compare(wanted: &Service, there: Option<&Service>) -> Compared {
-    let Some(there) = there else { return Compared::Absent };
+pub(super) fn compare(wanted: &NacosService, there: Option<&NacosService>) -> ServiceComparison {
+    let Some(there) = there else { return ServiceComparison::Absent };
     let has_instance = |it: &Instance| there.persistent().any(|other| is_alike(it, other));
-    let has_cluster = |it: &Cluster| {
+    let has_cluster = |it: &NacosCluster| {
         let known = there.clusters.iter().find(|other| other.name == it.name);
         !it.is_special() || known.is_some_and(|other| other == it)
     };
@@ -53,17 +53,17 @@ pub(super) fn compare(wanted: &Service, there: Option<&Service>) -> Compared {
     // A copy that was broken off has made it, and nothing else.
     let is_begun = there.persistent().next().is_none() && !there.is_special();
     match (is_same, is_begun) {
-        (true, _) => Compared::Same,
-        (false, true) => Compared::Absent,
-        (false, false) => Compared::Different,
+        (true, _) => ServiceComparison::Same,
+        (false, true) => ServiceComparison::Absent,
+        (false, false) => ServiceComparison::Different,
     }
 }
 
 /// Makes a service here, or says of it what is said there, and registers its persistent instances.
 pub(super) async fn copy_service(
     here: &Nacos,
-    wanted: &Service,
-    there: Option<&Service>,
+    wanted: &NacosService,
+    there: Option<&NacosService>,
 ) -> Result<(), String> {
     let has_ephemeral = wanted.instances.iter().any(|it| it.is_ephemeral);
     let is_ephemeral = has_ephemeral || wanted.is_ephemeral == Some(true);

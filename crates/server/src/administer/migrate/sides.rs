@@ -45,7 +45,7 @@ pub(super) type Sides<'a> = [&'a Nacos; 2];
 
 /// Who has changed a thing since both were looked at last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum ChangedSide {
     /// Nobody, or both have the same by now.
     None,
     /// This side alone.
@@ -56,12 +56,12 @@ pub(super) enum Change {
 
 /// Compares what a thing is on each side with what it was there. What one side cannot keep as the other has it
 /// is no change.
-pub(super) fn change<T: PartialEq>([there, here]: &[T; 2], before: &[T; 2]) -> Change {
+pub(super) fn change<T: PartialEq>([there, here]: &[T; 2], before: &[T; 2]) -> ChangedSide {
     match (there == here, *there != before[0], *here != before[1]) {
-        (true, ..) | (_, false, false) => Change::None,
-        (_, true, false) => Change::At(Side::There),
-        (_, false, true) => Change::At(Side::Here),
-        (_, true, true) => Change::Both,
+        (true, ..) | (_, false, false) => ChangedSide::None,
+        (_, true, false) => ChangedSide::At(Side::There),
+        (_, false, true) => ChangedSide::At(Side::Here),
+        (_, true, true) => ChangedSide::Both,
     }
 }
 
@@ -84,12 +84,12 @@ mod tests {
     #[test]
     fn what_a_side_cannot_keep_is_no_change() {
         for (now, before, want) in [
-            ([1, 1], [0, 0], Change::None),
-            ([1, 0], [0, 0], Change::At(Side::There)),
-            ([0, 1], [0, 0], Change::At(Side::Here)),
-            ([1, 2], [0, 0], Change::Both),
-            ([1, 2], [1, 2], Change::None),
-            ([1, 3], [1, 2], Change::At(Side::Here)),
+            ([1, 1], [0, 0], ChangedSide::None),
+            ([1, 0], [0, 0], ChangedSide::At(Side::There)),
+            ([0, 1], [0, 0], ChangedSide::At(Side::Here)),
+            ([1, 2], [0, 0], ChangedSide::Both),
+            ([1, 2], [1, 2], ChangedSide::None),
+            ([1, 3], [1, 2], ChangedSide::At(Side::Here)),
         ] {
             assert_eq!(change(&now, &before), want, "{now:?} {before:?}");
         }

@@ -11,9 +11,9 @@ use super::inventory::Choice;
 use super::mirror::MARK;
 use super::progress::Progress;
 use super::{AT_ONCE, is_marker, listed, marker, services};
-use crate::administer::Shown;
+use crate::administer::Printout;
 use crate::administer::data::{Desk, Name, PUBLIC};
-use crate::administer::nacos::{Nacos, Service};
+use crate::administer::nacos::{Nacos, NacosService};
 use crate::administer::show::{row, table};
 
 /// How long it is asked who listens: servers ask all others for each configuration.
@@ -22,7 +22,7 @@ const ASKING: Duration = Duration::from_secs(20);
 /// What differs, and who is where.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Compared {
+struct Verification {
     /// Configurations of the other cluster.
     there: usize,
     /// On both sides, with one content.
@@ -46,7 +46,7 @@ struct Compared {
     instances_here: BTreeSet<String>,
 }
 
-impl Compared {
+impl Verification {
     const fn is_equal(&self) -> bool {
         self.only_there.is_empty()
             && self.only_here.is_empty()
@@ -69,8 +69,8 @@ async fn namespaces(
     Ok(all)
 }
 
-async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Compared, String> {
-    let mut compared = Compared::default();
+async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Verification, String> {
+    let mut compared = Verification::default();
     let namespaces = namespaces(there, here, choice).await?;
     let [mut old, mut new] = [BTreeMap::new(), BTreeMap::new()];
     for namespace in &namespaces {
@@ -115,7 +115,9 @@ async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Compare
     let names: BTreeSet<_> = old.keys().chain(new.keys()).collect();
     for name in names {
         let is_said = match old.get(name).filter(|it| it.is_made()) {
-            Some(made) => services::compare(made, new.get(name)) == services::Compared::Same,
+            Some(made) => {
+                services::compare(made, new.get(name)) == services::ServiceComparison::Same
+            }
             None => true,
         };
         let [old, new] = [&old, &new].map(|all| all.get(name).map(places).unwrap_or_default());
@@ -137,7 +139,7 @@ async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Compare
 async fn services_of(
     side: &Nacos,
     namespaces: &BTreeSet<String>,
-) -> Result<BTreeMap<Name, Service>, String> {
+) -> Result<BTreeMap<Name, NacosService>, String> {
     let mut names = Vec::new();
     for namespace in namespaces {
         names.extend(side.services(namespace).await?);
@@ -149,7 +151,7 @@ async fn services_of(
 
 async fn subscribers(
     side: &Nacos,
-    services: &BTreeMap<Name, Service>,
+    services: &BTreeMap<Name, NacosService>,
 ) -> Result<BTreeSet<String>, String> {
     let asked = services.keys().map(|name| side.subscribers(name));
     let all: Vec<_> = stream::iter(asked).buffer_unordered(AT_ONCE).try_collect().await?;
@@ -157,7 +159,7 @@ async fn subscribers(
 }
 
 /// Where the instances of a service are that clients get, and whether each is only shown there.
-fn places(service: &Service) -> BTreeMap<String, bool> {
+fn places(service: &NacosService) -> BTreeMap<String, bool> {
     let given = service.instances.iter().filter(|it| it.is_enabled);
     // Persistent ones stay where they are until the old cluster ends.
     let is_shown = |it: &crate::administer::nacos::Instance| {
@@ -166,8 +168,8 @@ fn places(service: &Service) -> BTreeMap<String, bool> {
     given.map(|it| (format!("{}:{}", it.ip, it.port), is_shown(it))).collect()
 }
 
-fn shown(compared: &Compared) -> String {
-    let Compared { equal, equal_services, .. } = compared;
+fn shown(compared: &Verification) -> String {
+    let Verification { equal, equal_services, .. } = compared;
     let mut text = format!("{equal} configurations and {equal_services} services are equal\n");
     listed(&mut text, "ONLY THERE", &compared.only_there);
     listed(&mut text, "ONLY HERE", &compared.only_here);
@@ -207,10 +209,10 @@ pub(super) async fn verify(
     there: &Nacos,
     here: &Nacos,
     choice: &Choice,
-) -> Result<Shown, String> {
+) -> Result<Printout, String> {
     let compared = compare(there, here, choice).await?;
     let text = if desk.is_json { format!("{:#}\n", json!(compared)) } else { shown(&compared) };
-    Ok(Shown { healthy: compared.is_equal(), text })
+    Ok(Printout { healthy: compared.is_equal(), text })
 }
 
 /// Ends what follows, once nobody needs the old cluster.
@@ -220,7 +222,7 @@ pub(super) async fn finish(
     here: &Nacos,
     choice: &Choice,
     is_forced: bool,
-) -> Result<Shown, String> {
+) -> Result<Printout, String> {
     if !is_forced {
         let compared = compare(there, here, choice).await?;
         let clients = compared.listeners_there.iter().chain(&compared.subscribers_there);
@@ -228,12 +230,12 @@ pub(super) async fn finish(
         if !left.is_empty() || !compared.is_equal() {
             if desk.is_json {
                 let text = format!("{:#}\n", json!({"finished": false, "compared": compared}));
-                return Ok(Shown { text, healthy: false });
+                return Ok(Printout { text, healthy: false });
             }
             let mut text = shown(&compared);
             listed(&mut text, "STILL THERE", &left);
             text.push_str("not finished: --force ends it although something is left there\n");
-            return Ok(Shown { text, healthy: false });
+            return Ok(Printout { text, healthy: false });
         }
     }
     if here.config(&marker()).await?.content().is_some() {

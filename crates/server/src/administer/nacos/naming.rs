@@ -14,20 +14,20 @@ const PAGE_ROWS: usize = 500;
 
 /// What operators say of a service, and what is registered there.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::administer) struct Service {
+pub(in crate::administer) struct NacosService {
     pub(in crate::administer) name: Name,
     pub(in crate::administer) threshold: f64,
     pub(in crate::administer) metadata: Value,
     pub(in crate::administer) selector: Value,
     /// Ends with its last instance; `None`: the server does not say it.
     pub(in crate::administer) is_ephemeral: Option<bool>,
-    pub(in crate::administer) clusters: Vec<Cluster>,
+    pub(in crate::administer) clusters: Vec<NacosCluster>,
     pub(in crate::administer) instances: Vec<Instance>,
 }
 
 /// A part of a service, and how its persistent instances are checked.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::administer) struct Cluster {
+pub(in crate::administer) struct NacosCluster {
     pub(in crate::administer) name: String,
     pub(in crate::administer) checker: Value,
     /// `None`: each is checked at its own port.
@@ -35,7 +35,7 @@ pub(in crate::administer) struct Cluster {
     pub(in crate::administer) metadata: Value,
 }
 
-impl Cluster {
+impl NacosCluster {
     /// Whether an operator has said anything of it.
     pub(in crate::administer) fn is_special(&self) -> bool {
         let is_usual = self.checker.is_null() || self.checker == json!({"type": "TCP"});
@@ -116,7 +116,7 @@ impl Nacos {
     pub(in crate::administer) async fn service(
         &self,
         name: &Name,
-    ) -> Result<Option<Service>, String> {
+    ) -> Result<Option<NacosService>, String> {
         let key = query(name);
         let path = self
             .at(&format!("/v3/admin/ns/service?{key}"), &format!("/v1/ns/catalog/service?{key}"));
@@ -134,7 +134,7 @@ impl Nacos {
         for cluster in &clusters {
             instances.extend(self.instances_of(name, &cluster.name).await?);
         }
-        Ok(Some(Service {
+        Ok(Some(NacosService {
             name: name.clone(),
             threshold: found["protectThreshold"].as_f64().unwrap_or_default(),
             metadata: found["metadata"].take(),
@@ -165,11 +165,11 @@ impl Nacos {
     /// Makes a service, or changes what is said of one.
     pub(in crate::administer) async fn make_service(
         &self,
-        service: &Service,
+        service: &NacosService,
         is_there: bool,
         is_ephemeral: bool,
     ) -> Result<(), String> {
-        let Service { name, threshold, metadata, selector, .. } = service;
+        let NacosService { name, threshold, metadata, selector, .. } = service;
         let metadata = if is_filled(metadata) { metadata.to_string() } else { String::new() };
         let selector = match selector["type"].as_str() {
             Some("label") => selector.to_string(),
@@ -195,9 +195,9 @@ impl Nacos {
     pub(in crate::administer) async fn set_cluster(
         &self,
         name: &Name,
-        cluster: &Cluster,
+        cluster: &NacosCluster,
     ) -> Result<(), String> {
-        let Cluster { name: cluster_name, checker, port, metadata } = cluster;
+        let NacosCluster { name: cluster_name, checker, port, metadata } = cluster;
         let port_text = port.unwrap_or(80).to_string();
         let uses_own = port.is_none().to_string();
         let checker = if checker.is_null() {
@@ -320,7 +320,7 @@ impl Nacos {
 }
 
 /// The clusters of a service: v1 lists them, v3 has them by name.
-fn clusters(found: &Value) -> Vec<Cluster> {
+fn clusters(found: &Value) -> Vec<NacosCluster> {
     let by_name = found["clusterMap"].as_object().into_iter().flat_map(|all| all.values());
     let listed = found["clusters"].as_array().into_iter().flatten();
     let read = |row: &Value| {
@@ -334,7 +334,7 @@ fn clusters(found: &Value) -> Vec<Cluster> {
         if let Some(checker) = checker.as_object_mut() {
             checker.retain(|_, value| !value.is_null());
         }
-        Cluster {
+        NacosCluster {
             name: name.to_owned(),
             checker,
             port: port.filter(|_| uses_own == Some(false)),

@@ -17,16 +17,16 @@ enum Token {
 }
 
 /// What is left of a text.
-struct Reader<'a> {
+struct DumpReader<'a> {
     rest: &'a str,
     /// Given back, to be read again.
     next: Option<Token>,
 }
 
-type Read<T> = Result<T, String>;
+type DumpResult<T> = Result<T, String>;
 
-impl Reader<'_> {
-    fn token(&mut self) -> Read<Option<Token>> {
+impl DumpReader<'_> {
+    fn token(&mut self) -> DumpResult<Option<Token>> {
         if let Some(token) = self.next.take() {
             return Ok(Some(token));
         }
@@ -64,7 +64,7 @@ impl Reader<'_> {
     }
 
     /// What is between quotes, the first of which was read.
-    fn quoted(&mut self, quote: char) -> Read<String> {
+    fn quoted(&mut self, quote: char) -> DumpResult<String> {
         let mut text = String::new();
         loop {
             let is_end = |it: char| it == quote || (it == '\\' && quote != '`');
@@ -98,7 +98,7 @@ impl Reader<'_> {
         }
     }
 
-    fn expect(&mut self, sign: char) -> Read<()> {
+    fn expect(&mut self, sign: char) -> DumpResult<()> {
         match self.token()? {
             Some(Token::Sign(found)) if found == sign => Ok(()),
             other => Err(format!("{} stands where {sign} should", shown(other.as_ref()))),
@@ -106,7 +106,7 @@ impl Reader<'_> {
     }
 
     /// Whether the next one is this sign, which is then read.
-    fn takes(&mut self, sign: char) -> Read<bool> {
+    fn takes(&mut self, sign: char) -> DumpResult<bool> {
         let token = self.token()?;
         let is_it = token == Some(Token::Sign(sign));
         if !is_it {
@@ -115,7 +115,7 @@ impl Reader<'_> {
         Ok(is_it)
     }
 
-    fn takes_word(&mut self, word: &str) -> Read<bool> {
+    fn takes_word(&mut self, word: &str) -> DumpResult<bool> {
         let token = self.token()?;
         let is_it = matches!(&token, Some(Token::Word(it)) if it.eq_ignore_ascii_case(word));
         if !is_it {
@@ -125,7 +125,7 @@ impl Reader<'_> {
     }
 
     /// The name of a table or column, without that of its database.
-    fn name(&mut self) -> Read<String> {
+    fn name(&mut self) -> DumpResult<String> {
         loop {
             let name = match self.token()? {
                 Some(Token::Word(name) | Token::Name(name)) => name.to_ascii_lowercase(),
@@ -141,13 +141,13 @@ impl Reader<'_> {
     }
 
     /// Passes over the rest of a statement.
-    fn skip(&mut self) -> Read<()> {
+    fn skip(&mut self) -> DumpResult<()> {
         while !matches!(self.token()?, None | Some(Token::Sign(';'))) {}
         Ok(())
     }
 
     /// A value; `None`: NULL.
-    fn value(&mut self) -> Read<Option<String>> {
+    fn value(&mut self) -> DumpResult<Option<String>> {
         match self.token()? {
             Some(Token::Text(text)) => Ok(Some(text)),
             Some(Token::Word(word)) if word.eq_ignore_ascii_case("null") => Ok(None),
@@ -176,7 +176,7 @@ fn shown(token: Option<&Token>) -> String {
 }
 
 /// A text that is written as hexadecimal digits.
-fn bytes(digits: &str) -> Read<String> {
+fn bytes(digits: &str) -> DumpResult<String> {
     let digit = |letter: u8| char::from(letter).to_digit(16).and_then(|it| u8::try_from(it).ok());
     let pairs = digits.as_bytes().as_chunks::<2>().0.iter();
     let bytes: Option<Vec<u8>> =
@@ -189,7 +189,7 @@ fn bytes(digits: &str) -> Read<String> {
 /// # Errors
 /// What is wrong, and in which line.
 pub(super) fn read(text: &str) -> Result<Tables, String> {
-    let mut reader = Reader { rest: text, next: None };
+    let mut reader = DumpReader { rest: text, next: None };
     let mut columns = BTreeMap::new();
     let mut tables = Tables::new();
     read_into(&mut reader, &mut columns, &mut tables).map_err(|why| {
@@ -201,10 +201,10 @@ pub(super) fn read(text: &str) -> Result<Tables, String> {
 }
 
 fn read_into(
-    reader: &mut Reader<'_>,
+    reader: &mut DumpReader<'_>,
     columns: &mut BTreeMap<String, Vec<String>>,
     tables: &mut Tables,
-) -> Read<()> {
+) -> DumpResult<()> {
     while let Some(token) = reader.token()? {
         let verb = match &token {
             Token::Sign(';') => continue,
@@ -238,7 +238,7 @@ fn read_into(
 }
 
 /// The columns of a table that is made.
-fn definition(reader: &mut Reader<'_>) -> Read<Vec<String>> {
+fn definition(reader: &mut DumpReader<'_>) -> DumpResult<Vec<String>> {
     const NO_COLUMNS: [&str; 9] = [
         "primary",
         "key",
@@ -277,10 +277,10 @@ fn definition(reader: &mut Reader<'_>) -> Read<Vec<String>> {
 
 /// The rows of one `INSERT`, up to its end.
 fn fill(
-    reader: &mut Reader<'_>,
+    reader: &mut DumpReader<'_>,
     mut names: Vec<String>,
     rows: &mut Vec<BTreeMap<String, String>>,
-) -> Read<()> {
+) -> DumpResult<()> {
     if reader.takes('(')? {
         names.clear();
         loop {

@@ -13,17 +13,17 @@ const ENTRY_BYTES: usize = 32;
 
 /// A head that cannot be read; no later one of the connection can be, either.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Malformed;
+pub(super) struct MalformedHead;
 
 /// A field that was sent before.
 #[derive(Debug)]
-struct Entry {
+struct IndexedField {
     /// Name and value.
     text: Box<[u8]>,
     name_bytes: usize,
 }
 
-impl Entry {
+impl IndexedField {
     fn size(&self) -> usize {
         self.text.len() + ENTRY_BYTES
     }
@@ -37,7 +37,7 @@ impl Entry {
 #[derive(Debug)]
 pub(super) struct Decoder {
     /// The newest first.
-    table: VecDeque<Entry>,
+    table: VecDeque<IndexedField>,
     size: usize,
     /// Chosen by the client, up to [`TABLE_BYTES`].
     limit: usize,
@@ -53,7 +53,7 @@ impl Decoder {
         &mut self,
         mut head: &[u8],
         mut field: impl FnMut(&[u8], &[u8]),
-    ) -> Result<(), Malformed> {
+    ) -> Result<(), MalformedHead> {
         while let Some(first) = head.first() {
             match first.leading_zeros() {
                 0 => {
@@ -67,7 +67,7 @@ impl Decoder {
                 2 => {
                     self.limit = integer(&mut head, 5)?;
                     if self.limit > TABLE_BYTES {
-                        return Err(Malformed);
+                        return Err(MalformedHead);
                     }
                     self.make_room(0);
                 }
@@ -82,25 +82,25 @@ impl Decoder {
         head: &mut &[u8],
         prefix: u32,
         field: &mut impl FnMut(&[u8], &[u8]),
-    ) -> Result<Entry, Malformed> {
+    ) -> Result<IndexedField, MalformedHead> {
         let name = match integer(head, prefix)? {
             0 => text(head)?,
             index => Cow::Borrowed(self.entry(index)?.0),
         };
         let value = text(head)?;
         field(&name, &value);
-        Ok(Entry { text: [&*name, &*value].concat().into(), name_bytes: name.len() })
+        Ok(IndexedField { text: [&*name, &*value].concat().into(), name_bytes: name.len() })
     }
 
-    fn entry(&self, index: usize) -> Result<(&[u8], &[u8]), Malformed> {
-        let index = index.checked_sub(1).ok_or(Malformed)?;
+    fn entry(&self, index: usize) -> Result<(&[u8], &[u8]), MalformedHead> {
+        let index = index.checked_sub(1).ok_or(MalformedHead)?;
         if let Some((name, value)) = STATIC.get(index) {
             return Ok((name.as_bytes(), value.as_bytes()));
         }
-        self.table.get(index - STATIC.len()).map(Entry::parts).ok_or(Malformed)
+        self.table.get(index - STATIC.len()).map(IndexedField::parts).ok_or(MalformedHead)
     }
 
-    fn enter(&mut self, entry: Entry) {
+    fn enter(&mut self, entry: IndexedField) {
         self.make_room(entry.size());
         // One that is larger than the table empties it, and is no error.
         if entry.size() <= self.limit {
@@ -137,14 +137,14 @@ pub(super) fn write(out: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
-fn next(head: &mut &[u8]) -> Result<u8, Malformed> {
-    let (first, rest) = head.split_first().ok_or(Malformed)?;
+fn next(head: &mut &[u8]) -> Result<u8, MalformedHead> {
+    let (first, rest) = head.split_first().ok_or(MalformedHead)?;
     *head = rest;
     Ok(*first)
 }
 
 /// An integer that begins in the last `prefix` bits of a byte.
-fn integer(head: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
+fn integer(head: &mut &[u8], prefix: u32) -> Result<usize, MalformedHead> {
     let mask = (1 << prefix) - 1;
     let mut value = usize::from(next(head)?) & mask;
     if value < mask {
@@ -158,15 +158,19 @@ fn integer(head: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
             return Ok(value);
         }
     }
-    Err(Malformed)
+    Err(MalformedHead)
 }
 
-fn text<'a>(head: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Malformed> {
+fn text<'a>(head: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, MalformedHead> {
     let is_coded = head.first().is_some_and(|first| first & 0x80 != 0);
     let length = integer(head, 7)?;
-    let (text, rest) = head.split_at_checked(length).ok_or(Malformed)?;
+    let (text, rest) = head.split_at_checked(length).ok_or(MalformedHead)?;
     *head = rest;
-    if is_coded { huffman::decode(text).map(Cow::Owned).ok_or(Malformed) } else { Ok(text.into()) }
+    if is_coded {
+        huffman::decode(text).map(Cow::Owned).ok_or(MalformedHead)
+    } else {
+        Ok(text.into())
+    }
 }
 
 /// RFC 7541, appendix A.
@@ -238,7 +242,7 @@ const STATIC: [(&str, &str); 61] = [
 mod tests {
     use super::*;
 
-    fn read(decoder: &mut Decoder, head: &str) -> Result<String, Malformed> {
+    fn read(decoder: &mut Decoder, head: &str) -> Result<String, MalformedHead> {
         let digits: Vec<u8> = head.bytes().filter(u8::is_ascii_hexdigit).collect();
         let bytes = digits
             .chunks(2)
@@ -296,9 +300,9 @@ mod tests {
         assert_eq!(decoder.size, 68);
         // 34 bytes are room for one entry, none for two.
         assert_eq!(read(&mut decoder, "3f03 be"), Ok("a=b ".to_owned()));
-        assert_eq!(read(&mut decoder, "bf"), Err(Malformed), "it has gone");
+        assert_eq!(read(&mut decoder, "bf"), Err(MalformedHead), "it has gone");
         assert_eq!(read(&mut decoder, "3fe1 1f"), Ok(String::new()), "4096");
-        assert_eq!(read(&mut decoder, "3fe2 1f"), Err(Malformed), "4097");
+        assert_eq!(read(&mut decoder, "3fe2 1f"), Err(MalformedHead), "4097");
     }
 
     #[test]
@@ -319,7 +323,7 @@ mod tests {
         for wrong in
             ["80", "be", "ff", "ffff ffff ff00", "40", "4005 61", "0481 00", "3fff ffff 7f"]
         {
-            assert_eq!(read(&mut Decoder::new(), wrong), Err(Malformed), "{wrong}");
+            assert_eq!(read(&mut Decoder::new(), wrong), Err(MalformedHead), "{wrong}");
         }
     }
 }

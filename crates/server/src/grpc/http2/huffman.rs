@@ -28,15 +28,15 @@ const SYMBOLS: [u8; 256] = [
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     // The shortest codes have five bits.
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);
-    let mut place = Place::START;
+    let mut place = CodePosition::START;
     for byte in coded {
         for at in (0..8).rev() {
             match place.step(u32::from(byte >> at & 1))? {
-                Step::Symbol(symbol) => {
+                CodeStep::Symbol(symbol) => {
                     text.push(symbol);
-                    place = Place::START;
+                    place = CodePosition::START;
                 }
-                Step::Within(next) => place = next,
+                CodeStep::Within(next) => place = next,
             }
         }
     }
@@ -46,7 +46,7 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
 
 /// Where in a code the reader is.
 #[derive(Clone, Copy)]
-struct Place {
+struct CodePosition {
     length: usize,
     /// The bits of this code so far.
     code: u32,
@@ -56,23 +56,23 @@ struct Place {
     shorter: u32,
 }
 
-enum Step {
+enum CodeStep {
     Symbol(u8),
-    Within(Place),
+    Within(CodePosition),
 }
 
-impl Place {
+impl CodePosition {
     const START: Self = Self { length: 0, code: 0, first: 0, shorter: 0 };
 
-    fn step(self, bit: u32) -> Option<Step> {
+    fn step(self, bit: u32) -> Option<CodeStep> {
         let (length, code, first) = (self.length + 1, self.code << 1 | bit, self.first << 1);
         let count = *COUNTS.get(length)?;
         if code < first + count {
             let at = usize::try_from(self.shorter + (code - first)).ok()?;
-            return SYMBOLS.get(at).copied().map(Step::Symbol);
+            return SYMBOLS.get(at).copied().map(CodeStep::Symbol);
         }
         let (first, shorter) = (first + count, self.shorter + count);
-        Some(Step::Within(Self { length, code, first, shorter }))
+        Some(CodeStep::Within(Self { length, code, first, shorter }))
     }
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::frame::{MAX_PAYLOAD, kind};
 use super::*;
-use crate::grpc::status::Code;
+use crate::grpc::status::GrpcCode;
 
 /// `:method` POST, `:scheme` http, `:path` /p.
 const ASK: &[u8] = b"\x83\x86\x04\x02/p";
@@ -97,7 +97,7 @@ fn a_request_is_read_and_answered() {
 fn a_refusal_has_a_head_and_stops_the_client() {
     let mut http2 = greeted();
     told(&mut http2, &frame(kind::HEADERS, flag::END_HEADERS, 1, ASK)).unwrap();
-    http2.end(1, Err(Status::new(Code::Unimplemented, "no")));
+    http2.end(1, Err(Status::new(GrpcCode::Unimplemented, "no")));
     let frames = written(&mut http2);
     assert_eq!(frames.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>(), [(1, 5), (3, 0)]);
 }

@@ -16,22 +16,22 @@ pub(crate) const MATCHES: usize = 500;
 const MAX_WRITTEN: usize = 4 * MATCHES;
 
 /// A key, and whether it is gone.
-type Told = (Topic, bool);
+type KeyNotice = (Topic, bool);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Push {
     Batch {
-        keys: Vec<Told>,
+        keys: Vec<KeyNotice>,
         total: usize,
         current: usize,
     },
     /// All batches of the first round are acknowledged.
     Finished,
-    Change(Told),
+    Change(KeyNotice),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum MatchingStage {
     /// The push under way is to be sent, or there is none.
     Ready,
     Sent {
@@ -55,7 +55,7 @@ pub(crate) struct Matching {
     /// Keys that were written since, and are to be compared with `told`.
     written: BTreeSet<Topic>,
     under_way: Option<Push>,
-    stage: Stage,
+    stage: MatchingStage,
     tries: u32,
 }
 
@@ -69,7 +69,7 @@ impl Matching {
             batches: VecDeque::new(),
             written: BTreeSet::new(),
             under_way: None,
-            stage: Stage::Ready,
+            stage: MatchingStage::Ready,
             tries: 0,
         }
     }
@@ -79,10 +79,10 @@ impl Matching {
         // With so many matches not all of them are here.
         let are_all = matches.len() < MATCHES;
         let gone = self.told.difference(matches).filter(|key| are_all || !exists(key));
-        let gone: Vec<Told> = gone.map(|key| (key.clone(), true)).collect();
+        let gone: Vec<KeyNotice> = gone.map(|key| (key.clone(), true)).collect();
         let room = (MATCHES + gone.len()).saturating_sub(self.told.len());
         let new = matches.difference(&self.told).take(room);
-        let mut all: Vec<Told> = new.map(|key| (key.clone(), false)).collect();
+        let mut all: Vec<KeyNotice> = new.map(|key| (key.clone(), false)).collect();
         all.extend(gone);
         let batch = self.module.batch();
         let total = all.len().div_ceil(batch);
@@ -131,7 +131,7 @@ impl Matching {
         exists: &dyn Fn(&Topic) -> bool,
         id: &mut dyn FnMut() -> u64,
     ) -> Option<(u64, &'static str, Object)> {
-        if self.stage != Stage::Ready {
+        if self.stage != MatchingStage::Ready {
             return None;
         }
         if self.under_way.is_none() {
@@ -139,7 +139,7 @@ impl Matching {
         }
         let push = self.under_way.as_ref()?;
         let id = id();
-        self.stage = Stage::Sent { id, at: now };
+        self.stage = MatchingStage::Sent { id, at: now };
         let object = Object::request(Some(id));
         let object = match self.module {
             Module::Config => push.of_configs(object, pattern, self.is_first),
@@ -167,7 +167,7 @@ impl Matching {
             self.lost(now);
             return false;
         }
-        (self.stage, self.tries) = (Stage::Ready, 0);
+        (self.stage, self.tries) = (MatchingStage::Ready, 0);
         if let Some(push) = self.under_way.take() {
             note(&mut self.told, push.keys());
         }
@@ -176,22 +176,24 @@ impl Matching {
 
     fn lost(&mut self, now: Instant) {
         self.tries += 1;
-        self.stage = Stage::Waiting { until: now + RETRY_STEP * self.tries };
+        self.stage = MatchingStage::Waiting { until: now + RETRY_STEP * self.tries };
     }
 
     /// Looks at the clock. The number of a push that was not acknowledged in time, and whether
     /// something is to be sent again.
     pub(crate) fn look(&mut self, now: Instant) -> (Option<u64>, bool) {
         match self.stage {
-            Stage::Sent { id, at } if now >= at + NOTICE_LIMIT => {
+            MatchingStage::Sent { id, at } if now >= at + NOTICE_LIMIT => {
                 self.lost(now);
                 (Some(id), false)
             }
-            Stage::Waiting { until } if now >= until => {
-                self.stage = Stage::Ready;
+            MatchingStage::Waiting { until } if now >= until => {
+                self.stage = MatchingStage::Ready;
                 (None, true)
             }
-            Stage::Ready | Stage::Sent { .. } | Stage::Waiting { .. } => (None, false),
+            MatchingStage::Ready | MatchingStage::Sent { .. } | MatchingStage::Waiting { .. } => {
+                (None, false)
+            }
         }
     }
 
@@ -203,14 +205,14 @@ impl Matching {
     /// The number of the push under way.
     pub(crate) const fn sent(&self) -> Option<u64> {
         match self.stage {
-            Stage::Sent { id, .. } => Some(id),
-            Stage::Ready | Stage::Waiting { .. } => None,
+            MatchingStage::Sent { id, .. } => Some(id),
+            MatchingStage::Ready | MatchingStage::Waiting { .. } => None,
         }
     }
 }
 
 /// Notes among the keys that a client knows of what it was told.
-fn note(known: &mut BTreeSet<Topic>, told: &[Told]) {
+fn note(known: &mut BTreeSet<Topic>, told: &[KeyNotice]) {
     for (key, is_gone) in told {
         if *is_gone {
             known.remove(key);
@@ -221,7 +223,7 @@ fn note(known: &mut BTreeSet<Topic>, told: &[Told]) {
 }
 
 impl Push {
-    fn keys(&self) -> &[Told] {
+    fn keys(&self) -> &[KeyNotice] {
         match self {
             Self::Batch { keys, .. } => keys,
             Self::Change(told) => std::slice::from_ref(told),
@@ -246,7 +248,7 @@ impl Push {
         }
     }
 
-    fn batch(&self, object: Object, pattern: &str, one: impl Fn(&Told) -> Object) -> Object {
+    fn batch(&self, object: Object, pattern: &str, one: impl Fn(&KeyNotice) -> Object) -> Object {
         let (contexts, total, current) = match self {
             Self::Batch { keys, total, current } => (keys.as_slice(), *total, *current),
             Self::Finished | Self::Change(_) => (&[][..], 0, 0),
@@ -264,7 +266,7 @@ impl Push {
             let change = if *is_gone { "DELETE_CONFIG" } else { "CONFIG_CHANGED" };
             return object.text("groupKey", &key.text()).text("changeType", change);
         }
-        let one = |(key, is_gone): &Told| {
+        let one = |(key, is_gone): &KeyNotice| {
             let change = if *is_gone { "DELETE_CONFIG" } else { "ADD_CONFIG" };
             Object::new().text("groupKey", &key.text()).text("changedType", change)
         };
@@ -272,7 +274,7 @@ impl Push {
     }
 
     fn of_services(&self, object: Object, pattern: &str, is_first: bool) -> Object {
-        let one = |object: Object, (key, is_gone): &Told| {
+        let one = |object: Object, (key, is_gone): &KeyNotice| {
             let change = if *is_gone { "DELETE_SERVICE" } else { "ADD_SERVICE" };
             object.text("serviceKey", &key.text()).text("changedType", change)
         };

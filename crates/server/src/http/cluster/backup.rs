@@ -15,7 +15,7 @@ static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream")
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Begun {
+struct BackupHead {
     name: String,
     size_bytes: u64,
     index: u64,
@@ -34,7 +34,7 @@ fn failed(error: &BackupError, path: &str) -> Response {
 pub(super) async fn begin(app: &App, path: &str) -> Response {
     match app.node.begin_backup(app.deadline()).await {
         Ok(Backup { name, size_bytes, index }) => {
-            json(StatusCode::OK, &PLAIN_JSON, &Begun { name, size_bytes, index })
+            json(StatusCode::OK, &PLAIN_JSON, &BackupHead { name, size_bytes, index })
         }
         Err(error) => failed(&error, path),
     }
@@ -42,8 +42,8 @@ pub(super) async fn begin(app: &App, path: &str) -> Response {
 
 /// `GET`: a part of it.
 pub(super) async fn part(app: &App, query: &str, path: &str) -> Response {
-    let (name, offset, length) = match Part::parse(query, path) {
-        Ok(Part { name, offset, length }) => (name, offset, length),
+    let (name, offset, length) = match BackupRange::parse(query, path) {
+        Ok(BackupRange { name, offset, length }) => (name, offset, length),
         Err(refused) => return *refused,
     };
     match app.node.read_backup(&name, offset, length).await {
@@ -52,13 +52,13 @@ pub(super) async fn part(app: &App, query: &str, path: &str) -> Response {
     }
 }
 
-struct Part {
+struct BackupRange {
     name: String,
     offset: u64,
     length: usize,
 }
 
-impl Part {
+impl BackupRange {
     fn parse(query: &str, path: &str) -> Result<Self, Refused> {
         let pairs = Pairs::parse(query, Form::None).map_err(malformed)?;
         let text = |key: &'static str| {

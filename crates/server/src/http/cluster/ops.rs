@@ -17,14 +17,14 @@ use crate::text::pairs::{Form, Pairs};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Operation {
+struct RaftCommandForm {
     group_id: Option<String>,
     command: Option<String>,
     #[serde(default)]
     value: String,
 }
 
-impl Operation {
+impl RaftCommandForm {
     /// In JSON, or in a form as the reference's own client for administrators sends it.
     fn read(body: &[u8]) -> Result<Self, String> {
         if body.trim_ascii_start().starts_with(b"{") {
@@ -89,7 +89,7 @@ pub(super) async fn answer_v3(app: &App, body: &[u8]) -> Response {
 }
 
 async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
-    let Operation { group_id, command, value } = Operation::read(body)?;
+    let RaftCommandForm { group_id, command, value } = RaftCommandForm::read(body)?;
     if let Some(group) = group_id.filter(|group| !GROUPS.contains(&group.as_str())) {
         return Err(format!("not this raft group : {group}"));
     }

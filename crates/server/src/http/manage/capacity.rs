@@ -6,21 +6,21 @@ use serde_json::json;
 
 use super::super::envelope::{Dialect, Trouble, rest, success};
 use super::super::response::{Response, malformed};
-use super::Request;
+use super::ManageRequest;
 use super::config::walk;
-use crate::operations::capacity::{self, CapacityChange, Holder};
+use crate::operations::capacity::{self, CapacityChange, CapacityOwner};
 
 /// Whose capacity is asked about, the name of its field, and its name. The namespace comes first,
 /// as in the reference.
-fn holder(request: &Request) -> Result<(Holder, &'static str, String), Trouble> {
+fn holder(request: &ManageRequest) -> Result<(CapacityOwner, &'static str, String), Trouble> {
     let pairs = request.checked()?;
     if let Some(name) = request.filled(&pairs, request.dialect.namespace())? {
         let id = request.namespace(&pairs, request.dialect.namespace())?;
-        return Ok((Holder::Namespace(id), "namespaceId", name));
+        return Ok((CapacityOwner::Namespace(id), "namespaceId", name));
     }
     if let Some(name) = request.filled(&pairs, request.dialect.group())? {
         let group = Group::parse(name.trim()).map_err(|_| Trouble::invalid("invalid group"))?;
-        return Ok((Holder::Group(group), "groupName", name));
+        return Ok((CapacityOwner::Group(group), "groupName", name));
     }
     let is_blank = pairs.first(request.dialect.namespace()).map_err(malformed)?.is_some();
     let text = match request.dialect {
@@ -34,7 +34,7 @@ fn holder(request: &Request) -> Result<(Holder, &'static str, String), Trouble> 
 }
 
 /// 400: none of several parameters is there.
-fn incomplete(request: &Request, text: &str) -> Trouble {
+fn incomplete(request: &ManageRequest, text: &str) -> Trouble {
     if request.dialect != Dialect::V1 {
         return Trouble::missing(text);
     }
@@ -45,11 +45,11 @@ fn incomplete(request: &Request, text: &str) -> Trouble {
 
 /// What a namespace or a group holds, and may hold. What nobody set is shown as the reference's
 /// default, and limits nothing.
-pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     let (holder, field, name) = holder(request)?;
     let namespace = match &holder {
-        Holder::Namespace(id) => id.as_str(),
-        Holder::Group(_) => PUBLIC_NAMESPACE,
+        CapacityOwner::Namespace(id) => id.as_str(),
+        CapacityOwner::Group(_) => PUBLIC_NAMESPACE,
     };
     request.client.caller.may_know(namespace)?;
     // To count what there is is to walk over it.
@@ -70,7 +70,7 @@ pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { rest(200, None, row) } else { success(row) })
 }
 
-pub(super) async fn set(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn set(request: ManageRequest) -> Result<Response, Trouble> {
     let (holder, _, name) = holder(&request)?;
     let wanted = {
         let pairs = request.pairs()?;
@@ -96,7 +96,7 @@ pub(super) async fn set(request: Request) -> Result<Response, Trouble> {
     if request.dialect != Dialect::V1 {
         return Ok(success(true));
     }
-    let kind = if matches!(holder, Holder::Group(_)) { "group" } else { "tenant" };
+    let kind = if matches!(holder, CapacityOwner::Group(_)) { "group" } else { "tenant" };
     let text =
         format!("successfully updated the capacity information configuration of {kind} to {name}");
     Ok(rest(200, Some(&text), true))

@@ -16,24 +16,24 @@ use super::super::envelope::{
     Code, Dialect, PageRow, Trouble, bare, nothing, rest, result, success,
 };
 use super::super::large::with_content;
-use super::super::options::{self, Options, Unreadable};
+use super::super::options::{self, InvalidOption, Options};
 use super::super::response::{JSON, Response, hold, malformed};
 use super::super::{caller, v1};
 use super::copy::change_all;
-use super::{Request, rows};
+use super::{ManageRequest, rows};
 use crate::access::Caller;
 use crate::app::App;
 use crate::budget::Share;
 use crate::failure::Failure;
 use crate::operations::bulk::Policy;
 use crate::operations::config::{self, PublishRequest};
-use crate::operations::search::{self, Filter, Match, Within};
+use crate::operations::search::{self, Filter, TextMatcher, Within};
 use crate::operations::waited::IsWaited;
 use crate::operations::{Page, dry_run};
 use crate::parameters;
 use crate::text::pairs::Pairs;
 
-pub(super) async fn detail(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn detail(request: &ManageRequest) -> Result<Response, Trouble> {
     let (key, datum) = {
         let key = request.allowed(&request.checked()?)?;
         let datum = config::datum(&request.app.node, &key);
@@ -58,7 +58,7 @@ pub(super) async fn detail(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// As a client gets it, in the envelope of v2, which leaves out what is not there.
-pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     let (seen, revision) = {
         let pairs = request.checked()?;
         let key = request.allowed(&pairs)?;
@@ -87,7 +87,7 @@ pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
 }
 
 fn tag(
-    request: &Request,
+    request: &ManageRequest,
     pairs: &Pairs<'_>,
     check: fn(&str) -> Result<(), String>,
 ) -> Result<Option<String>, Trouble> {
@@ -96,7 +96,7 @@ fn tag(
     Ok(tag)
 }
 
-pub(super) async fn publish(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn publish(request: ManageRequest) -> Result<Response, Trouble> {
     let large = request.whole.bytes.len() > body::LARGE_BYTES;
     let app = request.app.clone();
     // The body is read where it may take its time, and goes with the request.
@@ -115,7 +115,7 @@ pub(super) async fn publish(request: Request) -> Result<Response, Trouble> {
     Ok(response)
 }
 
-fn read_publish(request: &Request) -> Result<(PublishRequest, Options), Trouble> {
+fn read_publish(request: &ManageRequest) -> Result<(PublishRequest, Options), Trouble> {
     let pairs = request.checked()?;
     let key = request.allowed(&pairs)?;
     request.required(&pairs, "content")?;
@@ -127,8 +127,8 @@ fn read_publish(request: &Request) -> Result<(PublishRequest, Options), Trouble>
     let content = Bytes::from(content.into_owned().into_bytes().into_boxed_slice());
     let (content_type, describe) = options::describe(&pairs, "configTags").map_err(malformed)?;
     let options = Options::read(&pairs).map_err(|why| match why {
-        Unreadable::Malformed(why) => Trouble::from(malformed(why)),
-        Unreadable::Value(why) => Trouble::invalid(why),
+        InvalidOption::Malformed(why) => Trouble::from(malformed(why)),
+        InvalidOption::Value(why) => Trouble::invalid(why),
     })?;
     let wanted = PublishRequest {
         content_type,
@@ -141,7 +141,7 @@ fn read_publish(request: &Request) -> Result<(PublishRequest, Options), Trouble>
 }
 
 /// Other tags and another description; the content stays, so no listener hears of it.
-pub(super) async fn describe_anew(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn describe_anew(request: ManageRequest) -> Result<Response, Trouble> {
     let (key, tags, description, writer) = {
         let pairs = request.checked()?;
         let text =
@@ -159,7 +159,7 @@ pub(super) async fn describe_anew(request: Request) -> Result<Response, Trouble>
     }
 }
 
-pub(super) async fn remove(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn remove(request: ManageRequest) -> Result<Response, Trouble> {
     let (key, tag, writer) = {
         let pairs = request.checked()?;
         (
@@ -190,7 +190,10 @@ pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
 }
 
 /// The namespace in which the third generation looks for numbers; all, when none is named.
-pub(super) fn within(request: &Request, pairs: &Pairs<'_>) -> Result<Option<NamespaceId>, Trouble> {
+pub(super) fn within(
+    request: &ManageRequest,
+    pairs: &Pairs<'_>,
+) -> Result<Option<NamespaceId>, Trouble> {
     let name = request.dialect.namespace();
     if !request.dialect.is_v3() || request.filled(pairs, name)?.is_none() {
         return Ok(None);
@@ -198,7 +201,7 @@ pub(super) fn within(request: &Request, pairs: &Pairs<'_>) -> Result<Option<Name
     request.namespace(pairs, name).map(Some)
 }
 
-pub(super) async fn remove_many(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn remove_many(request: ManageRequest) -> Result<Response, Trouble> {
     let (ids, within, writer) = {
         let pairs = request.checked()?;
         request.sent(&pairs, "ids")?;
@@ -225,7 +228,7 @@ pub(super) async fn remove_many(request: Request) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { rest(200, None, true) } else { success(true) })
 }
 
-pub(super) fn catalog(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn catalog(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = request.checked()?;
     let key = request.allowed(&pairs)?;
     let datum = config::datum(&request.app.node, &key);
@@ -240,7 +243,7 @@ struct Search {
     is_accurate: bool,
 }
 
-fn read_search(request: &Request) -> Result<Search, Trouble> {
+fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
     let pairs = request.pairs()?;
     // Its sister `searchDetail` heeds more.
     let is_plain = request.head.uri.path().ends_with("/v3/console/cs/config/list");
@@ -255,7 +258,7 @@ fn read_search(request: &Request) -> Result<Search, Trouble> {
         }
     }
     let text = |text: String| {
-        if is_accurate { Match::exact(&text) } else { Match::like(&text) }
+        if is_accurate { TextMatcher::exact(&text) } else { TextMatcher::like(&text) }
     };
     // v2 searches by the names of v1.
     let (namespace, tags, content) = if is_old {
@@ -265,7 +268,7 @@ fn read_search(request: &Request) -> Result<Search, Trouble> {
     };
     let pattern = filled(namespace)?;
     let within = if is_old && !is_accurate && pattern.contains('*') {
-        Within::Matching(Match::like(&pattern))
+        Within::Matching(TextMatcher::like(&pattern))
     } else {
         Within::One(request.namespace(&pairs, namespace)?)
     };
@@ -280,8 +283,8 @@ fn read_search(request: &Request) -> Result<Search, Trouble> {
             within,
             data_id: text(filled("dataId")?),
             group: text(filled(if is_old { "group" } else { "groupName" })?),
-            app: Match::exact(&filled("appName")?),
-            content: Match::like(&if is_plain { String::new() } else { filled(content)? }),
+            app: TextMatcher::exact(&filled("appName")?),
+            content: TextMatcher::like(&if is_plain { String::new() } else { filled(content)? }),
             tags: listed(tags)?.into_iter().map(text).collect(),
             types: listed(if is_old { "types" } else { "type" })?,
         },
@@ -299,7 +302,7 @@ pub(super) async fn walk<T: Send + 'static>(
     app.walk(&app.searches, look).await?
 }
 
-pub(super) async fn search(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn search(request: ManageRequest) -> Result<Response, Trouble> {
     let Search { filter, number, size, is_accurate } = read_search(&request)?;
     let (dialect, caller) = (request.dialect, request.client.caller.clone());
     // A page may be as large as all there is.

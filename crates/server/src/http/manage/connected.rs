@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::super::envelope::{Code, Dialect, Trouble, bare, result, success};
 use super::super::response::{Response, TEXT, respond};
-use super::{ConfigOperation, Request};
+use super::{ConfigOperation, ManageRequest};
 use crate::ask::{Load, Question, ask_all};
 use crate::parameters;
 
@@ -19,14 +19,14 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const LOADS_WITHIN: Duration = Duration::from_secs(1);
 
 async fn asked<T: DeserializeOwned>(
-    request: &Request,
+    request: &ManageRequest,
     question: Question,
     others_within: Option<Duration>,
 ) -> Vec<T> {
     ask_all(&request.app.node, question, others_within.map(|limit| Instant::now() + limit)).await
 }
 
-pub(super) async fn metrics(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn metrics(request: ManageRequest) -> Result<Response, Trouble> {
     let (ip, key) = {
         let pairs = request.checked()?;
         let ip = request.required(&pairs, "ip")?;
@@ -49,20 +49,20 @@ pub(super) async fn metrics(request: Request) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { bare(merged) } else { success(merged) })
 }
 
-pub(super) async fn current(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn current(request: &ManageRequest) -> Result<Response, Trouble> {
     let mut rows: Vec<Map<String, Value>> = asked(request, Question::Connections, None).await;
     let rows = rows.pop().unwrap_or_default();
     Ok(if request.dialect == Dialect::V2 { bare(rows) } else { success(rows) })
 }
 
 /// The nodes that answered, and how many there are.
-async fn loads(request: &Request) -> (Vec<Load>, usize) {
+async fn loads(request: &ManageRequest) -> (Vec<Load>, usize) {
     let mut loads: Vec<Load> = asked(request, Question::Load, Some(LOADS_WITHIN)).await;
     loads.sort_by(|one, other| one.address.cmp(&other.address));
     (loads, request.app.node.status().members.len())
 }
 
-pub(super) async fn cluster(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn cluster(request: &ManageRequest) -> Result<Response, Trouble> {
     let (loads, members) = loads(request).await;
     let is_old = request.dialect == Dialect::V2;
     let detail: Vec<Value> = loads.iter().map(|load| row(load, is_old)).collect();
@@ -108,7 +108,7 @@ fn done(dialect: Dialect, text: &'static str) -> Response {
     success(Value::Null)
 }
 
-pub(super) async fn reload(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn reload(request: ManageRequest) -> Result<Response, Trouble> {
     let (count, redirect) = {
         let pairs = request.pairs()?;
         let text = request.required(&pairs, "count")?;
@@ -122,7 +122,7 @@ pub(super) async fn reload(request: Request) -> Result<Response, Trouble> {
     Ok(done(request.dialect, "success"))
 }
 
-pub(super) async fn reload_client(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn reload_client(request: ManageRequest) -> Result<Response, Trouble> {
     let question = {
         let pairs = request.pairs()?;
         let id = request.required(&pairs, "connectionId")?;
@@ -132,7 +132,7 @@ pub(super) async fn reload_client(request: Request) -> Result<Response, Trouble>
     Ok(done(request.dialect, "success"))
 }
 
-pub(super) async fn reload_smart(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn reload_smart(request: ManageRequest) -> Result<Response, Trouble> {
     let factor = {
         let pairs = request.pairs()?;
         let text = request.filled(&pairs, "loaderFactor")?.unwrap_or_else(|| "0.1".to_owned());

@@ -11,26 +11,26 @@ use serde_json::{Map, Value, json};
 
 use super::super::envelope::{Code, Dialect, Trouble, rest, result};
 use super::super::response::{self, PLAIN_JSON, Response};
-use super::Request;
+use super::ManageRequest;
 use super::config::{walk, within};
 use crate::access::{Allowed, Write};
 use crate::budget::Share;
-use crate::operations::bulk::{self, Broken, Counted, Policy};
+use crate::operations::bulk::{self, Broken, BulkOutcome, Policy};
 use crate::operations::config::{PublishRequest, check_fields, described, items};
 use crate::operations::namespace;
-use crate::operations::search::{self, Found};
+use crate::operations::search::{self, SearchHit};
 use crate::operations::waited::IsWaited;
 use crate::parameters;
 use crate::text::pairs::Pairs;
 
 /// How a clone or an import ended, as v1 and as v3 say it. HTTP says 200 of all of them.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Verdict {
+pub(super) struct CopyOutcome {
     v1: (u32, &'static str),
     v3: Code,
 }
 
-impl Verdict {
+impl CopyOutcome {
     const fn new(code: u32, v1: &'static str, v3: &'static str) -> Self {
         Self { v1: (code, v1), v3: Code(code, v3) }
     }
@@ -79,7 +79,7 @@ impl Verdict {
 }
 
 /// What is to be done with a configuration that is there already.
-pub(super) fn read_policy(request: &Request, pairs: &Pairs<'_>) -> Result<Policy, Trouble> {
+pub(super) fn read_policy(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<Policy, Trouble> {
     Ok(match request.filled(pairs, "policy")?.as_deref() {
         None | Some("ABORT") => Policy::Abort,
         Some("SKIP") => Policy::Skip,
@@ -90,7 +90,7 @@ pub(super) fn read_policy(request: &Request, pairs: &Pairs<'_>) -> Result<Policy
 
 /// The namespace that a clone or an import goes to.
 pub(super) fn target(
-    request: &Request,
+    request: &ManageRequest,
     pairs: &Pairs<'_>,
     name: &str,
 ) -> Result<NamespaceId, Trouble> {
@@ -98,18 +98,18 @@ pub(super) fn target(
     if namespace::exists(&request.app.node, &request.client.caller, &namespace) {
         Ok(namespace)
     } else {
-        Err(Verdict::NO_NAMESPACE.refuse(request.dialect))
+        Err(CopyOutcome::NO_NAMESPACE.refuse(request.dialect))
     }
 }
 
 /// Does many changes to their end, whether the client waits for it or not. `share` is of the bytes
 /// that may be in memory.
 pub(super) async fn change_all(
-    request: &Request,
+    request: &ManageRequest,
     policy: Policy,
     items: Allowed<Write, Vec<ChangeItem>>,
     share: Share,
-) -> Result<Result<Counted, Broken>, Trouble> {
+) -> Result<Result<BulkOutcome, Broken>, Trouble> {
     let app = request.app.clone();
     let changing = request.app.changing.spawn(async move {
         let next = || (!app.changing.is_closed()).then(|| app.deadline());
@@ -126,13 +126,13 @@ pub(super) async fn change_all(
 
 /// Publishes, and counts as the answers have it.
 pub(super) async fn publish_all(
-    request: &Request,
+    request: &ManageRequest,
     policy: Policy,
     copies: Vec<PublishRequest>,
     share: Share,
 ) -> Result<Map<String, Value>, Trouble> {
     let changed = change_all(request, policy, items(copies), share).await?;
-    let Counted { done, failed, skipped } = changed.map_err(|broken| match broken.done {
+    let BulkOutcome { done, failed, skipped } = changed.map_err(|broken| match broken.done {
         0 => Trouble::from(broken.failure),
         _ => Trouble::Known(broken.failure.status(), Code::SERVER, broken.text()),
     })?;
@@ -180,7 +180,7 @@ impl Number {
     }
 }
 
-pub(super) async fn clone(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn clone(request: ManageRequest) -> Result<Response, Trouble> {
     request.settled().await?;
     let app = request.app.clone();
     let read = walk(&app, move |_, is_waited| {
@@ -189,11 +189,11 @@ pub(super) async fn clone(request: Request) -> Result<Response, Trouble> {
     });
     let (request, policy, copies) = read.await?;
     let counts = publish_all(&request, policy, copies, Share::default()).await?;
-    Ok(Verdict::CLONED.answer(request.dialect, counts))
+    Ok(CopyOutcome::CLONED.answer(request.dialect, counts))
 }
 
 fn read_clone(
-    request: &Request,
+    request: &ManageRequest,
     is_waited: &IsWaited,
 ) -> Result<(Policy, Vec<PublishRequest>), Trouble> {
     let pairs = request.checked()?;
@@ -209,7 +209,7 @@ fn read_clone(
         Trouble::missing(format!("the body is no list of configurations: {error}"))
     })?;
     if wanted.is_empty() {
-        return Err(Verdict::NOTHING_SELECTED.refuse(dialect));
+        return Err(CopyOutcome::NOTHING_SELECTED.refuse(dialect));
     }
     let namespace = target(request, &pairs, name)?;
     let within = if dialect == Dialect::Console { within(request, &pairs)? } else { None };
@@ -219,7 +219,7 @@ fn read_clone(
     let numbers = wanted.iter().map(|copied| copied.id.value()).collect();
     let (node, caller) = (&request.app.node, &request.client.caller);
     let found = search::by_ids(node, caller, (&numbers, within.as_ref()), is_waited);
-    let mut found: BTreeMap<u64, Found> =
+    let mut found: BTreeMap<u64, SearchHit> =
         found.into_iter().map(|found| (search::id_of(&found.0), found)).collect();
     let mut copies = Vec::new();
     for copied in wanted {
@@ -234,7 +234,7 @@ fn read_clone(
         copies.push(copy_of(key, &datum, writer.clone(), policy));
     }
     if copies.is_empty() {
-        return Err(Verdict::NO_DATA.refuse(dialect));
+        return Err(CopyOutcome::NO_DATA.refuse(dialect));
     }
     Ok((policy, copies))
 }

@@ -7,11 +7,11 @@ use quorate_core::kind::gray::BETA;
 use super::super::envelope::{Code, Dialect, Trouble, rest, result, success};
 use super::super::large::with_content;
 use super::super::response::Response;
-use super::{Request, rows};
+use super::{ManageRequest, rows};
 use crate::access::{Allowed, Read};
 use crate::operations::config;
 
-pub(super) async fn beta(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn beta(request: &ManageRequest) -> Result<Response, Trouble> {
     let key: Allowed<Read, _> = request.allowed(&request.checked()?)?;
     let (node, dialect) = (&request.app.node, request.dialect);
     let held = config::standing(node, &key).releases;
@@ -32,7 +32,7 @@ pub(super) async fn beta(request: &Request) -> Result<Response, Trouble> {
     Ok(with_content(&request.app, bytes, write).await?)
 }
 
-pub(super) async fn stop_beta(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn stop_beta(request: ManageRequest) -> Result<Response, Trouble> {
     let (key, writer) = {
         let pairs = request.checked()?;
         (request.allowed(&pairs)?, request.writer(&pairs)?)

@@ -9,10 +9,10 @@ use quorate_core::store::Stub;
 use super::super::envelope::{Code, Dialect, PageRow, Trouble, bare, nothing, success};
 use super::super::response::Response;
 use super::config::{ROW, large, walk};
-use super::{Request, rows};
+use super::{ManageRequest, rows};
 use crate::access::{Allowed, Read};
 use crate::failure::Failure;
-use crate::operations::search::Found;
+use crate::operations::search::SearchHit;
 use crate::operations::{Page, history, search};
 use crate::text::pairs::Pairs;
 
@@ -21,14 +21,14 @@ const LARGEST_PAGE: usize = 500;
 
 /// Answers from what is on disk, off the request threads.
 pub(super) async fn read(
-    request: Request,
-    answer: fn(&Request) -> Result<Response, Trouble>,
+    request: ManageRequest,
+    answer: fn(&ManageRequest) -> Result<Response, Trouble>,
 ) -> Result<Response, Trouble> {
     let answered = tokio::task::spawn_blocking(move || answer(&request)).await;
     answered.unwrap_or_else(|_| Err(Failure::History.into()))
 }
 
-pub(super) fn list(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn list(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = request.checked()?;
     let (number, size) = request.page(&pairs, 100, LARGEST_PAGE)?;
     let is_blank = |name| pairs.first(name).ok().flatten().is_some_and(|it| it.trim().is_empty());
@@ -56,7 +56,7 @@ pub(super) fn list(request: &Request) -> Result<Response, Trouble> {
 
 /// The record that is asked for, if there is one of this configuration.
 fn asked(
-    request: &Request,
+    request: &ManageRequest,
     pairs: &Pairs<'_>,
     key: &Allowed<Read, GroupKey>,
 ) -> Result<Option<Arc<Stub>>, Trouble> {
@@ -74,7 +74,7 @@ fn asked(
     Err(Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text.to_owned()))
 }
 
-fn shown(request: &Request, record: Option<&Arc<Stub>>) -> Result<Response, Trouble> {
+fn shown(request: &ManageRequest, record: Option<&Arc<Stub>>) -> Result<Response, Trouble> {
     let record = record.map(|stub| history::read(stub)).transpose()?;
     match (request.dialect, record.as_deref()) {
         (Dialect::V1, Some(record)) => Ok(bare(rows::history_v1(record, true))),
@@ -85,7 +85,7 @@ fn shown(request: &Request, record: Option<&Arc<Stub>>) -> Result<Response, Trou
     }
 }
 
-pub(super) fn record(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn record(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = request.checked()?;
     if request.dialect == Dialect::V1 && pairs.is("search", "accurate") {
         return list(request);
@@ -94,7 +94,7 @@ pub(super) fn record(request: &Request) -> Result<Response, Trouble> {
     shown(request, asked(request, &pairs, &key)?.as_ref())
 }
 
-pub(super) fn detail(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn detail(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = request.checked()?;
     let key = request.allowed(&pairs)?;
     let Some(stub) = asked(request, &pairs, &key)? else { return Ok(success(None::<()>)) };
@@ -102,7 +102,7 @@ pub(super) fn detail(request: &Request) -> Result<Response, Trouble> {
     Ok(success(rows::history_beside(&*history::read(&stub)?, made.as_ref())))
 }
 
-pub(super) fn previous(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn previous(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = request.checked()?;
     let key = request.allowed(&pairs)?;
     let id = request.required(&pairs, "id")?;
@@ -112,7 +112,7 @@ pub(super) fn previous(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// All configurations of a namespace, by their names alone.
-pub(super) async fn configs(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn configs(request: ManageRequest) -> Result<Response, Trouble> {
     let dialect = request.dialect;
     let namespace = {
         let pairs = request.checked()?;
@@ -123,7 +123,7 @@ pub(super) async fn configs(request: Request) -> Result<Response, Trouble> {
     let listed = walk(&request.app, move |app, is_waited| {
         let all = search::of_namespace(&app.node, &caller, &namespace, is_waited);
         large(app, ROW * all.len(), || {
-            let row = |(key, datum): &Found| rows::named_only(key, datum, dialect.is_v3());
+            let row = |(key, datum): &SearchHit| rows::named_only(key, datum, dialect.is_v3());
             let all: Vec<_> = all.iter().map(row).collect();
             if dialect == Dialect::V1 { bare(all) } else { success(all) }
         })

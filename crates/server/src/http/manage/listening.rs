@@ -4,13 +4,13 @@ use serde_json::json;
 
 use super::super::envelope::{Dialect, Trouble, bare, success};
 use super::super::response::{Response, malformed};
-use super::{Request, check};
-use crate::operations::listeners::{self, Claims};
+use super::{ManageRequest, check};
+use crate::operations::listeners::{self, ClientHashes};
 use crate::text::pairs::Pairs;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
 /// As each generation writes it; the misspelt property is that of the reference.
-fn answer(dialect: Dialect, asked: &str, claims: &Claims) -> Response {
+fn answer(dialect: Dialect, asked: &str, claims: &ClientHashes) -> Response {
     match dialect {
         Dialect::V1 | Dialect::V2 => {
             bare(json!({"collectStatus": 200, "lisentersGroupkeyStatus": claims}))
@@ -22,11 +22,11 @@ fn answer(dialect: Dialect, asked: &str, claims: &Claims) -> Response {
 }
 
 /// Whether other nodes are asked, too.
-fn is_everywhere(request: &Request, pairs: &Pairs<'_>) -> Result<bool, Trouble> {
+fn is_everywhere(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<bool, Trouble> {
     request.flag(pairs, "aggregation", true)
 }
 
-pub(super) async fn of_key(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn of_key(request: ManageRequest) -> Result<Response, Trouble> {
     let (key, is_everywhere) = {
         let pairs = request.checked()?;
         let key = if request.dialect == Dialect::V1 {
@@ -44,7 +44,7 @@ pub(super) async fn of_key(request: Request) -> Result<Response, Trouble> {
     Ok(answer(request.dialect, "config", &claims))
 }
 
-pub(super) async fn of_ip(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn of_ip(request: ManageRequest) -> Result<Response, Trouble> {
     let dialect = request.dialect;
     let (ip, namespace, is_everywhere) = {
         let pairs = request.checked()?;
@@ -55,7 +55,7 @@ pub(super) async fn of_ip(request: Request) -> Result<Response, Trouble> {
     };
     let (node, caller) = (&request.app.node, &request.client.caller);
     let found = listeners::of_ip(node, caller, ip.trim(), is_everywhere).await;
-    let mut claims = Claims::new();
+    let mut claims = ClientHashes::new();
     for (key, md5) in found {
         if namespace.as_ref().is_none_or(|wanted| wanted.as_str() == key.namespace()) {
             claims.insert(written(&key, dialect), md5);

@@ -7,9 +7,9 @@ use super::super::envelope::{Code, Dialect, Trouble, bare, rest, success};
 use super::super::response::{Response, check_failed, malformed, tell_reason};
 use super::super::subject::NotDone;
 use super::config::walk;
-use super::{Request, rows};
+use super::{ManageRequest, rows};
 use crate::failure::Failure;
-use crate::operations::namespace::{self, Listed};
+use crate::operations::namespace::{self, ListedNamespace};
 use crate::parameters::{NAMESPACE, NAMESPACE_NAME};
 use crate::text::pairs::Pairs;
 
@@ -17,7 +17,7 @@ use crate::text::pairs::Pairs;
 const LONGEST: usize = 128;
 
 /// All of them; to count what is in them is to walk over all configurations.
-async fn listed(request: &Request) -> Result<Vec<Listed>, Trouble> {
+async fn listed(request: &ManageRequest) -> Result<Vec<ListedNamespace>, Trouble> {
     let caller = request.client.caller.clone();
     let listed = walk(&request.app, move |app, is_waited| {
         Ok(namespace::list(&app.node, &caller, is_waited))
@@ -25,17 +25,17 @@ async fn listed(request: &Request) -> Result<Vec<Listed>, Trouble> {
     listed.await
 }
 
-pub(super) async fn list(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn list(request: &ManageRequest) -> Result<Response, Trouble> {
     let all: Vec<_> = listed(request).await?.iter().map(rows::namespace).collect();
     Ok(if request.dialect == Dialect::V1 { rest(200, None, all) } else { success(all) })
 }
 
 /// The parameters. The administrators' routes have no check in front of them.
-fn checked(request: &Request) -> Result<Pairs<'_>, Trouble> {
+fn checked(request: &ManageRequest) -> Result<Pairs<'_>, Trouble> {
     if request.dialect == Dialect::Admin { request.pairs() } else { request.checked() }
 }
 
-pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     let Some(asked) = named(request)? else {
         let pairs = checked(request)?;
         let is_question = pairs.is("checkNamespaceIdExist", "true");
@@ -52,7 +52,7 @@ pub(super) async fn get(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// Which one is asked for; `None` when v1 asks something else on the same path.
-fn named(request: &Request) -> Result<Option<String>, Trouble> {
+fn named(request: &ManageRequest) -> Result<Option<String>, Trouble> {
     let pairs = checked(request)?;
     let is_v1 = request.dialect == Dialect::V1;
     if is_v1 && (pairs.is("checkNamespaceIdExist", "true") || !pairs.is("show", "all")) {
@@ -74,7 +74,7 @@ fn missing(name: &str) -> Trouble {
     Trouble::missing(format!("required parameter '{name}' is missing"))
 }
 
-pub(super) fn exists(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn exists(request: &ManageRequest) -> Result<Response, Trouble> {
     let pairs = checked(request)?;
     let name = if request.dialect == Dialect::Admin { "namespaceId" } else { "customNamespaceId" };
     if request.dialect.is_v3() {
@@ -111,7 +111,11 @@ fn id_of(text: &str) -> Result<NamespaceId, Trouble> {
 }
 
 impl NamespaceForm {
-    fn read(request: &Request, pairs: &Pairs<'_>, id: Option<String>) -> Result<Self, Trouble> {
+    fn read(
+        request: &ManageRequest,
+        pairs: &Pairs<'_>,
+        id: Option<String>,
+    ) -> Result<Self, Trouble> {
         let name_of_name = match (request.dialect, request.what) {
             (Dialect::V1, super::ConfigOperation::NamespaceEdit) => "namespaceShowName",
             _ => "namespaceName",
@@ -157,7 +161,7 @@ fn in_v1(done: Result<(), Trouble>) -> Result<Response, Trouble> {
     }
 }
 
-pub(super) async fn create(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn create(request: ManageRequest) -> Result<Response, Trouble> {
     let wanted = read_new(&request);
     let done = match wanted {
         Ok(wanted) => make(&request, wanted).await,
@@ -166,7 +170,7 @@ pub(super) async fn create(request: Request) -> Result<Response, Trouble> {
     if request.dialect == Dialect::V1 { in_v1(done) } else { done.map(|()| success(true)) }
 }
 
-fn read_new(request: &Request) -> Result<NamespaceForm, Trouble> {
+fn read_new(request: &ManageRequest) -> Result<NamespaceForm, Trouble> {
     let is_admin = request.dialect == Dialect::Admin;
     let pairs = checked(request)?;
     let name = match request.dialect {
@@ -194,7 +198,7 @@ fn read_new(request: &Request) -> Result<NamespaceForm, Trouble> {
     NamespaceForm::read(request, &pairs, id)
 }
 
-async fn make(request: &Request, wanted: NamespaceForm) -> Result<(), Trouble> {
+async fn make(request: &ManageRequest, wanted: NamespaceForm) -> Result<(), Trouble> {
     let NamespaceForm { id, name, description } = wanted;
     let exists = |id: &NamespaceId| {
         let (code, text) = if id.as_str() == PUBLIC_NAMESPACE {
@@ -217,7 +221,7 @@ async fn make(request: &Request, wanted: NamespaceForm) -> Result<(), Trouble> {
     }
 }
 
-pub(super) async fn edit(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn edit(request: ManageRequest) -> Result<Response, Trouble> {
     let done = match read_edit(&request) {
         Ok(NamespaceForm { id, name, description }) => {
             request.client.caller.administers(id.as_str())?;
@@ -233,7 +237,7 @@ pub(super) async fn edit(request: Request) -> Result<Response, Trouble> {
     if request.dialect == Dialect::V1 { in_v1(done) } else { done.map(|()| success(true)) }
 }
 
-fn read_edit(request: &Request) -> Result<NamespaceForm, Trouble> {
+fn read_edit(request: &ManageRequest) -> Result<NamespaceForm, Trouble> {
     let pairs = checked(request)?;
     let name = if request.dialect == Dialect::V1 { "namespace" } else { "namespaceId" };
     if request.dialect == Dialect::V1 {
@@ -244,7 +248,7 @@ fn read_edit(request: &Request) -> Result<NamespaceForm, Trouble> {
     NamespaceForm::read(request, &pairs, Some(id))
 }
 
-pub(super) async fn remove(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn remove(request: ManageRequest) -> Result<Response, Trouble> {
     let (id, force) = {
         let pairs = checked(&request)?;
         let id = request.filled(&pairs, "namespaceId")?.ok_or_else(|| missing("namespaceId"))?;

@@ -7,24 +7,24 @@ use serde_json::json;
 
 use super::super::envelope::{Code, Dialect, Trouble, rest, result, success};
 use super::super::response::{JSON, Response, TEXT, respond};
-use super::{ConfigOperation, Request};
+use super::{ConfigOperation, ManageRequest};
 use crate::telemetry;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Level {
+struct LogLevelForm {
     log_name: String,
     log_level: String,
 }
 
 /// Level of a log: parameters, or for the core module of v2 and v3 a body in JSON.
-pub(super) fn set_log(request: &Request) -> Result<Response, Trouble> {
-    let Level { log_name, log_level } = match serde_json::from_slice(&request.whole.bytes) {
+pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
+    let LogLevelForm { log_name, log_level } = match serde_json::from_slice(&request.whole.bytes) {
         Ok(level) => level,
         Err(_) => {
             let pairs = request.pairs()?;
             let log_name = request.required(&pairs, "logName")?;
-            Level { log_name, log_level: request.required(&pairs, "logLevel")? }
+            LogLevelForm { log_name, log_level: request.required(&pairs, "logLevel")? }
         }
     };
     telemetry::set_level(&log_name, &log_level).map_err(Trouble::invalid)?;
@@ -39,7 +39,7 @@ pub(super) fn set_log(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// Nobody makes ids of its own: a configuration's is made of its key, a record's of its revision.
-pub(super) fn ids(request: &Request) -> Response {
+pub(super) fn ids(request: &ManageRequest) -> Response {
     match request.dialect {
         Dialect::V1 => rest(200, None, json!({})),
         Dialect::V2 => rest(200, None, json!([])),
@@ -52,7 +52,7 @@ pub(super) fn health() -> Response {
 }
 
 /// What a node serves is its state: there is no cache to fill.
-pub(super) fn local_cache(request: &Request) -> Response {
+pub(super) fn local_cache(request: &ManageRequest) -> Response {
     if request.dialect == Dialect::V1 {
         return respond(StatusCode::OK, &JSON, "200");
     }
@@ -60,7 +60,7 @@ pub(super) fn local_cache(request: &Request) -> Response {
 }
 
 /// There is no such database.
-pub(super) fn derby(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn derby(request: &ManageRequest) -> Result<Response, Trouble> {
     let is_query = request.head.method == Method::GET;
     if is_query {
         request.sent(&request.pairs()?, "sql")?;

@@ -6,7 +6,7 @@ use quorate_core::kind::gray::{Gray, Rule};
 use quorate_core::kind::history::{History, Kept};
 use serde_json::{Map, Value, json};
 
-use crate::operations::namespace::Listed;
+use crate::operations::namespace::ListedNamespace;
 use crate::operations::search::id_of;
 use crate::text::date::iso8601;
 
@@ -368,7 +368,7 @@ pub(super) fn history_beside(record: &History, made: Option<&Kept>) -> Value {
 }
 
 /// A namespace.
-pub(super) fn namespace(listed: &Listed) -> Value {
+pub(super) fn namespace(listed: &ListedNamespace) -> Value {
     json!({
         "namespace": listed.id,
         "namespaceShowName": listed.name,

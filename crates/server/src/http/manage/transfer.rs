@@ -16,8 +16,8 @@ use super::super::check;
 use super::super::envelope::{Code, Dialect, Trouble};
 use super::super::options::{NO_DRY_RUN, is_dry_run};
 use super::super::response::{Response, caused, hold, malformed, respond};
-use super::copy::{Verdict, publish_all, read_policy, target};
-use super::{ConfigOperation, Request, config};
+use super::copy::{CopyOutcome, publish_all, read_policy, target};
+use super::{ConfigOperation, ManageRequest, config};
 use crate::access::Caller;
 use crate::archive::{self, Archive, ArchiveError, Format, Item, Unrecognized};
 use crate::budget::Share;
@@ -25,7 +25,7 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::operations::bulk::Policy;
 use crate::operations::config::{PublishRequest, check_fields};
-use crate::operations::search::{self, Filter, Found, Match, Within};
+use crate::operations::search::{self, Filter, SearchHit, TextMatcher, Within};
 use crate::operations::waited::IsWaited;
 use crate::parameters;
 use crate::text::date::{compact, zip_time};
@@ -35,7 +35,7 @@ use crate::text::pairs::Form;
 const MAX_EXPORTED: usize = 20_000;
 
 /// The archive of what is selected, by numbers or by a filter.
-pub(super) async fn export(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> {
     let selection = read_selection(&request)?;
     // The reference cannot import an archive with tags in it: who wants them says so.
     let with_tags = request.dialect == Dialect::V1 || request.pairs()?.is("withTags", "true");
@@ -87,7 +87,7 @@ enum Selection {
 }
 
 impl Selection {
-    fn find(&self, node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<Found> {
+    fn find(&self, node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<SearchHit> {
         match self {
             Self::Numbers(ids, within) => {
                 search::by_ids(node, caller, (ids, within.as_ref()), is_waited)
@@ -99,7 +99,7 @@ impl Selection {
     }
 }
 
-fn read_selection(request: &Request) -> Result<Selection, Trouble> {
+fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
     let pairs = request.pairs()?;
     check::namespace(&pairs)?;
     if pairs.first("ids").map_err(malformed)?.is_none() {
@@ -118,10 +118,10 @@ fn read_selection(request: &Request) -> Result<Selection, Trouble> {
     let filled = |name: &str| Ok::<_, Trouble>(request.filled(&pairs, name)?.unwrap_or_default());
     Ok(Selection::Matching(Filter {
         within: Within::One(request.namespace(&pairs, request.dialect.namespace())?),
-        data_id: Match::like(&filled("dataId")?),
-        group: Match::exact(&filled(request.dialect.group())?),
-        app: Match::exact(&filled("appName")?),
-        content: Match::Any,
+        data_id: TextMatcher::like(&filled("dataId")?),
+        group: TextMatcher::exact(&filled(request.dialect.group())?),
+        app: TextMatcher::exact(&filled("appName")?),
+        content: TextMatcher::Any,
         tags: Vec::new(),
         types: Vec::new(),
     }))
@@ -142,18 +142,18 @@ fn item(key: &GroupKey, datum: &ConfigDatum) -> Item {
 }
 
 /// Publishes what an archive holds. All of it is checked before anything is published.
-pub(super) async fn import(request: Request) -> Result<Response, Trouble> {
+pub(super) async fn import(request: ManageRequest) -> Result<Response, Trouble> {
     request.settled().await?;
-    let Import { request, policy, copies, unrecognized, share } =
+    let ArchiveUpload { request, policy, copies, unrecognized, share } =
         body::off_thread(true, move || Ok(read_import(request))).await??;
     let mut counts = publish_all(&request, policy, copies, share).await?;
     tell_unrecognized(&mut counts, request.dialect, unrecognized);
-    Ok(Verdict::IMPORTED.answer(request.dialect, counts))
+    Ok(CopyOutcome::IMPORTED.answer(request.dialect, counts))
 }
 
 /// An upload, read.
-struct Import {
-    request: Request,
+struct ArchiveUpload {
+    request: ManageRequest,
     policy: Policy,
     copies: Vec<PublishRequest>,
     unrecognized: Vec<Unrecognized>,
@@ -165,7 +165,7 @@ struct Import {
 const AS_A_FILE: &str =
     "send the archive as the file of a form, such as curl --form file=@archive.zip";
 
-fn read_import(request: Request) -> Result<Import, Trouble> {
+fn read_import(request: ManageRequest) -> Result<ArchiveUpload, Trouble> {
     let form = body::form(&request.head.headers, &request.whole.bytes);
     if !matches!(form, Form::Multipart { .. }) && request.whole.bytes.starts_with(b"PK") {
         return Err(Trouble::invalid(AS_A_FILE));
@@ -176,7 +176,7 @@ fn read_import(request: Request) -> Result<Import, Trouble> {
     }
     let dialect = request.dialect;
     let Some(file) = pairs.file() else {
-        return Err(Verdict::NO_DATA.refuse_because(dialect, AS_A_FILE));
+        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, AS_A_FILE));
     };
     let name = if dialect == Dialect::V1 { "namespace" } else { "namespaceId" };
     let namespace = target(&request, &pairs, name)?;
@@ -185,23 +185,25 @@ fn read_import(request: Request) -> Result<Import, Trouble> {
     let mut share = Share::default();
     let read = archive::read(file, &mut |bytes| request.app.imports.take(&mut share, bytes));
     let Archive { items, unrecognized } = read.map_err(|error| match error {
-        ArchiveError::Metadata(_) => Verdict::METADATA.refuse_because(dialect, &error.to_string()),
+        ArchiveError::Metadata(_) => {
+            CopyOutcome::METADATA.refuse_because(dialect, &error.to_string())
+        }
         ArchiveError::TooLarge(_) => {
             Trouble::Known(StatusCode::PAYLOAD_TOO_LARGE, Code::INVALID, error.to_string())
         }
         ArchiveError::Unreadable(_) | ArchiveError::Twice(_) | ArchiveError::Write(_) => {
-            Verdict::UNREADABLE.refuse_because(dialect, &error.to_string())
+            CopyOutcome::UNREADABLE.refuse_because(dialect, &error.to_string())
         }
     })?;
     if items.is_empty() {
-        return Err(Verdict::NO_DATA.refuse_because(dialect, &why_empty(file, &unrecognized)));
+        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, &why_empty(file, &unrecognized)));
     }
     let copies = items
         .into_iter()
         .map(|item| imported(&request.client.caller, &namespace, item, (writer.clone(), policy)))
         .collect::<Result<_, _>>()?;
     drop(pairs);
-    Ok(Import { request, policy, copies, unrecognized, share })
+    Ok(ArchiveUpload { request, policy, copies, unrecognized, share })
 }
 
 /// Why there is nothing in a file that somebody took for an archive.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::super::envelope::{Dialect, Trouble};
 use super::super::response::Response;
-use super::{Request, rows};
+use super::{NamingRequest, rows};
 use crate::access::{Allowed, Read};
 use crate::ask::{Question, ask_all};
 use crate::naming::subscribe::Subscriber;
@@ -21,7 +21,7 @@ use crate::operations::waited::IsWaited;
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The subscriptions of this node.
-fn subscriptions(request: &Request) -> Vec<(ServiceKey, Subscriber)> {
+fn subscriptions(request: &NamingRequest) -> Vec<(ServiceKey, Subscriber)> {
     let subscriptions = &request.app.naming.subscriptions;
     let all = subscriptions.services().into_iter();
     all.flat_map(|key| {
@@ -31,7 +31,7 @@ fn subscriptions(request: &Request) -> Vec<(ServiceKey, Subscriber)> {
     .collect()
 }
 
-pub(super) fn list(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let publishers = clients::publishers(&request.app.node, None, is_waited);
     let mut ids: BTreeSet<String> = publishers.into_iter().map(|it| it.client).collect();
     ids.extend(subscriptions(request).into_iter().map(|(_, it)| it.client));
@@ -39,26 +39,26 @@ pub(super) fn list(request: &Request, is_waited: &IsWaited) -> Result<Response, 
 }
 
 /// What is known of one client.
-struct Known {
+struct ClientFacts {
     id: String,
     published: Vec<Publisher>,
     subscribed: Vec<(ServiceKey, Subscriber)>,
 }
 
-fn find(request: &Request, is_waited: &IsWaited) -> Result<Known, Trouble> {
+fn find(request: &NamingRequest, is_waited: &IsWaited) -> Result<ClientFacts, Trouble> {
     let id = request.parameters()?.required("clientId", "String")?.into_owned();
     let published = clients::publishers(&request.app.node, Some(&id), is_waited);
     let mut subscribed = subscriptions(request);
     subscribed.retain(|(_, subscriber)| subscriber.client == id);
-    Ok(Known { id, published, subscribed })
+    Ok(ClientFacts { id, published, subscribed })
 }
 
 fn absent(id: &str) -> Trouble {
     Trouble::not_found(format!("clientId [ {id} ] not exist"))
 }
 
-pub(super) async fn get(request: &Arc<Request>) -> Result<Response, Trouble> {
-    let Known { id, published, subscribed } = request.walk(find).await?;
+pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, Trouble> {
+    let ClientFacts { id, published, subscribed } = request.walk(find).await?;
     let deadline = Instant::now() + PATIENCE;
     let connections: Vec<Map<String, Value>> =
         ask_all(&request.app.node, Question::Connections, Some(deadline)).await;
@@ -111,8 +111,11 @@ fn of_service(dialect: Dialect, key: &ServiceKey, more: [(&str, Value); 2]) -> V
     row.into()
 }
 
-pub(super) fn published(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
-    let Known { id, published, subscribed } = find(request, is_waited)?;
+pub(super) fn published(
+    request: &NamingRequest,
+    is_waited: &IsWaited,
+) -> Result<Response, Trouble> {
+    let ClientFacts { id, published, subscribed } = find(request, is_waited)?;
     if published.is_empty() && subscribed.is_empty() {
         return Err(absent(&id));
     }
@@ -132,8 +135,11 @@ pub(super) fn published(request: &Request, is_waited: &IsWaited) -> Result<Respo
     Ok(request.value(all.collect::<Vec<_>>()))
 }
 
-pub(super) fn subscribed(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
-    let Known { id, published, subscribed } = find(request, is_waited)?;
+pub(super) fn subscribed(
+    request: &NamingRequest,
+    is_waited: &IsWaited,
+) -> Result<Response, Trouble> {
+    let ClientFacts { id, published, subscribed } = find(request, is_waited)?;
     if published.is_empty() && subscribed.is_empty() {
         return Err(absent(&id));
     }
@@ -159,7 +165,7 @@ struct PublisherFilter {
 }
 
 impl PublisherFilter {
-    fn read(request: &Request) -> Result<Self, Trouble> {
+    fn read(request: &NamingRequest) -> Result<Self, Trouble> {
         let parameters = request.parameters()?;
         let port = parameters.text("port")?.map(|_| parameters.number("port", 0)).transpose()?;
         let ip = parameters.text("ip")?.map(|ip| ip.into_owned());
@@ -171,7 +177,7 @@ impl PublisherFilter {
     }
 }
 
-pub(super) fn publishers_of(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn publishers_of(request: &NamingRequest) -> Result<Response, Trouble> {
     let wanted = PublisherFilter::read(request)?;
     let cluster = if request.asked.dialect == Dialect::V2 { "cluster" } else { "clusterName" };
     let publishers = clients::publishers_of(&request.app.node, &wanted.key);
@@ -186,7 +192,7 @@ pub(super) fn publishers_of(request: &Request) -> Result<Response, Trouble> {
     Ok(request.value(rows))
 }
 
-pub(super) fn subscribers_of(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn subscribers_of(request: &NamingRequest) -> Result<Response, Trouble> {
     let wanted = PublisherFilter::read(request)?;
     let mut all = request.app.naming.subscriptions.of(&wanted.key);
     all.retain(|it| wanted.is(&it.ip, it.port));

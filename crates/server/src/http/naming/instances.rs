@@ -9,17 +9,17 @@ use serde_json::json;
 use super::super::envelope::{Dialect, Trouble, result};
 use super::super::response::{PLAIN_JSON, Response, TEXT, check_failed, respond};
 use super::texts::{self, BeatInfo};
-use super::{NamingOperation, Parameters, Request, code};
+use super::{NamingOperation, NamingRequest, Parameters, code};
 use crate::access::{Allowed, Write};
-use crate::operations::naming::Code as Fault;
+use crate::operations::naming::NamingCode;
 use crate::operations::naming::agreed::Overlay;
-use crate::operations::naming::instances::{self, Edit, Heard};
+use crate::operations::naming::instances::{self, BeatOutcome, MetadataEdit};
 use crate::parameters::naming as check;
 
 /// The service, the instance, and whether that is ephemeral.
-type Named = (Allowed<Write, ServiceKey>, Instance, bool);
+type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
 
-fn named(request: &Request) -> Result<Named, Trouble> {
+fn named(request: &NamingRequest) -> Result<InstanceTarget, Trouble> {
     let parameters = request.parameters()?;
     let (key, instance) = (request.allowed(&parameters)?, parameters.instance()?);
     let is_ephemeral = parameters.is_ephemeral()?;
@@ -27,7 +27,7 @@ fn named(request: &Request) -> Result<Named, Trouble> {
     Ok((key, instance, is_ephemeral))
 }
 
-pub(super) async fn register(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn register(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, instance, is_ephemeral) = named(request)?;
     let node = &request.app.node;
     if request.is_v1() {
@@ -43,7 +43,7 @@ pub(super) async fn register(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// A beat of v3 registers nothing: who is not known is told so, with status 200.
-pub(super) async fn register_or_beat(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response, Trouble> {
     let heard = {
         let parameters = request.parameters()?;
         if parameters.strict_flag("heartBeat", false)? {
@@ -56,15 +56,15 @@ pub(super) async fn register_or_beat(request: &Request) -> Result<Response, Trou
     };
     match heard {
         None => register(request).await,
-        Some(Heard { is_known: true, .. }) => Ok(request.done()),
-        Some(Heard { is_known: false, .. }) => {
-            Ok(result(StatusCode::OK, code(Fault::NoInstance), ()))
+        Some(BeatOutcome { is_known: true, .. }) => Ok(request.done()),
+        Some(BeatOutcome { is_known: false, .. }) => {
+            Ok(result(StatusCode::OK, code(NamingCode::NoInstance), ()))
         }
     }
 }
 
 /// Takes an instance back by where it is: nothing else of it is looked at.
-pub(super) async fn deregister(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, place, is_ephemeral) = {
         let parameters = request.parameters()?;
         let (ip, port, cluster) = parameters.place()?;
@@ -77,7 +77,7 @@ pub(super) async fn deregister(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// Puts all of what operators say of an instance anew; it need not be registered.
-pub(super) async fn update(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, instance, is_ephemeral) = named(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let place = (&*instance.ip, instance.port, instance.cluster());
@@ -87,7 +87,7 @@ pub(super) async fn update(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// Puts what is sent, and keeps the rest.
-pub(super) async fn patch(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, (ip, port, cluster), weight, enabled, metadata) = {
         let parameters = request.parameters()?;
         let metadata = match parameters.text("metadata")? {
@@ -119,7 +119,7 @@ pub(super) async fn patch(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// A beat: with a body it registers who is not known, without one it tells the client to.
-pub(super) fn beat(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
     let info = parameters.text("beat")?.unwrap_or_default();
@@ -174,7 +174,7 @@ fn described(
     Ok(Instance { ip: ip.into(), port, cluster, weight, enabled, healthy, metadata, id })
 }
 
-pub(super) async fn edit_metadata(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, metadata, named) = {
         let parameters = request.parameters()?;
         parameters.required("metadata", "String")?;
@@ -182,8 +182,11 @@ pub(super) async fn edit_metadata(request: &Request) -> Result<Response, Trouble
         let named = texts::places(&named).map_err(Trouble::invalid)?;
         (request.allowed(&parameters)?, parameters.metadata()?, named)
     };
-    let edit =
-        if request.asked.what == NamingOperation::PutMetadata { Edit::Put } else { Edit::Take };
+    let edit = if request.asked.what == NamingOperation::PutMetadata {
+        MetadataEdit::Put
+    } else {
+        MetadataEdit::Take
+    };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     // Quirk "metadata resets": in v1 the first word on an instance gives it a weight of 1, and enables it.
     let unsaid: fn(&Instance) -> Overlay =

@@ -10,10 +10,10 @@ use serde_json::json;
 use super::super::caller;
 use super::super::envelope::Trouble;
 use super::super::response::{PLAIN_JSON, Response, malformed, respond};
-use super::{NamingOperation, Parameters, Request, bare, texts};
+use super::{NamingOperation, NamingRequest, Parameters, bare, texts};
 use crate::access::{Allowed, Read};
-use crate::naming::info::{Form, Host, Texts};
-use crate::naming::udp::Asker;
+use crate::naming::info::{Host, InfoForm, Texts};
+use crate::naming::udp::UdpClient;
 use crate::operations::naming::{instances, services};
 use crate::operations::waited::IsWaited;
 use crate::parameters::naming as check;
@@ -22,7 +22,7 @@ use crate::text::pairs::decode;
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
 /// The list of a service. Its body is shared by all who ask for the same: v1's answer is that body.
-pub(super) fn list(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
     let is_v1 = request.is_v1();
@@ -34,7 +34,7 @@ pub(super) fn list(request: &Request) -> Result<Response, Trouble> {
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };
         let clusters = clusters.as_deref().unwrap_or(unnamed).into();
         let filter = Filter { clusters, healthy_only: false };
-        return Ok(enveloped(&naming.info(&key, Form::Hosts, &filter)));
+        return Ok(enveloped(&naming.info(&key, InfoForm::Hosts, &filter)));
     }
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let filter = Filter { clusters: clusters.unwrap_or_default().into(), healthy_only };
@@ -43,14 +43,14 @@ pub(super) fn list(request: &Request) -> Result<Response, Trouble> {
     if let Ok(port @ 1..) = port {
         subscribe_over_udp(request, &parameters, (&key, &filter), port)?;
     }
-    let form = if is_of_1x(request) { Form::Old } else { Form::Http };
+    let form = if is_of_1x(request) { InfoForm::Old } else { InfoForm::Http };
     let body = naming.info(&key, form, &filter);
     Ok(if is_v1 { respond(StatusCode::OK, &PLAIN_JSON, body) } else { enveloped(&body) })
 }
 
 /// Whether who asks looks at fields that only releases of 1.x had: the plugin for CoreDNS, and the
 /// first generation of the client for Go.
-fn is_of_1x(request: &Request) -> bool {
+fn is_of_1x(request: &NamingRequest) -> bool {
     const GO: &str = "Nacos-Go-Client:v1";
     let agent = caller::header(&request.head.headers, &USER_AGENT);
     let agent = agent.and_then(|agent| agent.get(..GO.len()));
@@ -71,7 +71,7 @@ fn enveloped(data: &Bytes) -> Response {
 /// A client that asks for a list and names a port wants to be told there of changes.
 /// Who is not told asks again when what it has is as old as it may be.
 fn subscribe_over_udp(
-    request: &Request,
+    request: &NamingRequest,
     parameters: &Parameters<'_>,
     (key, filter): (&Allowed<Read, ServiceKey>, &Filter),
     port: u16,
@@ -84,13 +84,13 @@ fn subscribe_over_udp(
     let app = parameters.text("app")?.unwrap_or_default();
     let is_of_1x = is_of_1x(request);
     let (peer, is_judged) = (request.client.peer, request.client.caller.is_judged());
-    let asker = Asker { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
+    let asker = UdpClient { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
     let is_told = request.app.naming.subscribe_udp(key, &asker, &filter.clusters);
     tracing::trace!(service = %**key, %ip, port, agent, is_told, "asked over UDP");
     Ok(())
 }
 
-pub(super) fn detail(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn detail(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed::<Read>(&parameters)?;
     let (ip, port, cluster) = parameters.place()?;
@@ -113,7 +113,7 @@ pub(super) fn detail(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// Addresses of all instances, those that clients are not given among them.
-pub(super) fn statuses(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn statuses(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let named = if request.is_v1() {
         parameters.required("key", "String")?
@@ -133,7 +133,7 @@ pub(super) fn statuses(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// A page of the names of a group's services.
-pub(super) fn names(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn names(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let (page, size) = if request.is_v1() {
         let number = |name| {

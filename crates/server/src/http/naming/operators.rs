@@ -11,14 +11,14 @@ use serde_json::{Map, Value, json};
 use super::super::envelope::{Code, Dialect, Trouble};
 use super::super::members;
 use super::super::response::{Response, TEXT, respond};
-use super::{Request, bare};
+use super::{NamingRequest, bare};
 use crate::access::{Action, Area, Need};
 use crate::machine;
-use crate::operations::naming::{Unfit, clients, instances, services, switches};
+use crate::operations::naming::{NamingError, clients, health, services, switches};
 use crate::operations::waited::IsWaited;
 use crate::telemetry;
 
-pub(super) fn greeting(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn greeting(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let services = services::count(&request.app.node, is_waited);
     let status = request.app.node.status();
     let port = status.me.http.rsplit_once(':').map_or("", |(_, port)| port);
@@ -28,7 +28,7 @@ pub(super) fn greeting(request: &Request, is_waited: &IsWaited) -> Result<Respon
     Ok(bare(json!({"msg": text})))
 }
 
-pub(super) async fn set_health(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, (ip, port, cluster), is_healthy) = {
         let parameters = request.parameters()?;
         if parameters.text("healthy")?.is_none() && parameters.text("valid")?.is_none() {
@@ -39,12 +39,12 @@ pub(super) async fn set_health(request: &Request) -> Result<Response, Trouble> {
         (request.allowed(&parameters)?, (ip.into_owned(), port, cluster.into_owned()), is_healthy)
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    instances::set_health(node, &key, (&ip, port, &cluster), is_healthy, deadline).await?;
+    health::set_health(node, &key, (&ip, port, &cluster), is_healthy, deadline).await?;
     Ok(request.done())
 }
 
 /// The ways to check instances, and what can be said of each.
-pub(super) fn checkers(request: &Request) -> Response {
+pub(super) fn checkers(request: &NamingRequest) -> Response {
     request.value(json!({
         "TCP": {},
         "HTTP": {"path": "", "headers": "", "expectedResponseCode": 200},
@@ -54,7 +54,7 @@ pub(super) fn checkers(request: &Request) -> Response {
 }
 
 /// Pushes to all clients of this node, of configurations among them.
-pub(super) fn push_state(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn push_state(request: &NamingRequest) -> Result<Response, Trouble> {
     let metrics = &request.app.metrics;
     let (succeed, total) = (metrics.pushes_acknowledged.get(), metrics.pushes_sent.get());
     let mut state = Map::new();
@@ -70,12 +70,12 @@ pub(super) fn push_state(request: &Request) -> Result<Response, Trouble> {
     Ok(bare(state))
 }
 
-pub(super) fn switches(request: &Request) -> Response {
+pub(super) fn switches(request: &NamingRequest) -> Response {
     request.value(&*request.app.naming.switches())
 }
 
 /// Changes a switch, at this node alone with `debug=true`. v2 and v3 call a wrong value a failure.
-pub(super) async fn set_switch(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, Trouble> {
     let (entry, value, is_here) = {
         let parameters = request.parameters()?;
         let entry = parameters.required("entry", "String")?.into_owned();
@@ -93,20 +93,23 @@ pub(super) async fn set_switch(request: &Request) -> Result<Response, Trouble> {
     };
     match done {
         Ok(()) => Ok(request.done()),
-        Err(Unfit::Refused { text, .. }) if !request.is_v1() => {
+        Err(NamingError::Refused { text, .. }) if !request.is_v1() => {
             Err(Trouble::Known(StatusCode::INTERNAL_SERVER_ERROR, Code::SERVER, text))
         }
         Err(unfit) => Err(unfit.into()),
     }
 }
 
-fn count(request: &Request, is_waited: &IsWaited) -> Result<(clients::Counts, usize), Trouble> {
+fn count(
+    request: &NamingRequest,
+    is_waited: &IsWaited,
+) -> Result<(clients::PublicationCounts, usize), Trouble> {
     let node = &request.app.node;
     Ok((clients::count(node, is_waited), services::count(node, is_waited)))
 }
 
 /// Whether the server serves, and with `onlyStatus=false` how much there is.
-pub(super) async fn metrics(request: &Arc<Request>) -> Result<Response, Trouble> {
+pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, Trouble> {
     let switches = request.app.naming.switches();
     let status = switches.overridden_server_status.as_deref().unwrap_or("UP");
     if request.parameters()?.strict_flag("onlyStatus", true)? {
@@ -139,7 +142,7 @@ pub(super) async fn metrics(request: &Arc<Request>) -> Result<Response, Trouble>
 }
 
 /// Which node has the instance of an address; this one for an address that nobody has.
-pub(super) fn responsible(request: &Request, _: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn responsible(request: &NamingRequest, _: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let (ip, port, _) = parameters.place()?;
     let client = ClientId::of_address(&ip, port);
@@ -151,7 +154,7 @@ pub(super) fn responsible(request: &Request, _: &IsWaited) -> Result<Response, T
     Ok(request.value(json!({"responsibleServer": address})))
 }
 
-pub(super) fn set_log(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn set_log(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let (log, level) =
         (parameters.required("logName", "String")?, parameters.required("logLevel", "String")?);
@@ -160,13 +163,13 @@ pub(super) fn set_log(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// The members, as releases before 2.0 listed them here.
-pub(super) fn members(request: &Request, name: &str) -> Response {
+pub(super) fn members(request: &NamingRequest, name: &str) -> Response {
     bare(json!({name: members::list(&request.app.node.status())}))
 }
 
 /// What v1 answers while operators say that the server is not to be used. Their own
 /// routes are answered, so that it can be ended.
-pub(super) fn held_off(request: &Request) -> Option<Response> {
+pub(super) fn held_off(request: &NamingRequest) -> Option<Response> {
     if !request.is_v1() {
         return None;
     }

@@ -9,8 +9,8 @@ use quorate_core::naming::{DEFAULT_CLUSTER, Instance, InstanceId, Metadata, Serv
 
 use super::super::envelope::Trouble;
 use super::super::response::{check_failed, error_page, malformed};
-use super::{NamingOperation, Request, texts};
-use crate::operations::naming::{Code as Fault, Unfit};
+use super::{NamingOperation, NamingRequest, texts};
+use crate::operations::naming::{NamingCode, NamingError};
 use crate::parameters::{explained, naming as check};
 use crate::text::flag;
 use crate::text::pairs::Pairs;
@@ -20,7 +20,7 @@ const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 
 /// Those of one request.
 pub(super) struct Parameters<'a> {
-    request: &'a Request,
+    request: &'a NamingRequest,
     pairs: Pairs<'a>,
 }
 
@@ -31,7 +31,7 @@ fn no_number(text: &str) -> Trouble {
 
 impl<'a> Parameters<'a> {
     /// Takes them past the check in front of all operations. Blank ones pass it.
-    pub(super) fn checked(request: &'a Request, pairs: Pairs<'a>) -> Result<Self, Trouble> {
+    pub(super) fn checked(request: &'a NamingRequest, pairs: Pairs<'a>) -> Result<Self, Trouble> {
         let parameters = Self { request, pairs };
         let any = |names: &[&str]| parameters.pairs.first_filled(names).map_err(malformed);
         let (namespace, service) =
@@ -191,7 +191,8 @@ impl<'a> Parameters<'a> {
     /// Metadata under this name.
     pub(super) fn metadata(&self) -> Result<Metadata, Trouble> {
         let text = self.text("metadata")?.unwrap_or_default();
-        let metadata = texts::metadata(&text).map_err(|why| Unfit::new(Fault::Metadata, why))?;
+        let metadata =
+            texts::metadata(&text).map_err(|why| NamingError::new(NamingCode::Metadata, why))?;
         let most = self.request.longest_metadata();
         check::metadata(&metadata, most).map_err(|why| Trouble::from(check_failed(&why)))?;
         Ok(metadata)

@@ -36,9 +36,9 @@ impl PageOf {
 
 /// What a name must hold: parts in this order, with anything between where `*` or `.*` stands.
 #[derive(Debug)]
-pub(super) struct Pattern(Vec<String>);
+pub(super) struct NamePattern(Vec<String>);
 
-impl Pattern {
+impl NamePattern {
     pub(super) fn new(text: &str) -> Self {
         let text = text.trim().replace(".*", "*");
         Self(text.split('*').filter(|part| !part.is_empty()).map(str::to_owned).collect())
@@ -238,7 +238,7 @@ mod tests {
             ("aa", "a", false),
             ("测*试", "测x试", true),
         ] {
-            assert_eq!(Pattern::new(pattern).is_in(name), want, "{pattern} {name}");
+            assert_eq!(NamePattern::new(pattern).is_in(name), want, "{pattern} {name}");
         }
     }
 

@@ -10,26 +10,27 @@ use super::super::envelope::{Dialect, Trouble, rest};
 use super::super::response::Response;
 use super::parameters::Parameters;
 use super::rows::{self, PageOf};
-use super::{Request, bare};
+use super::{NamingRequest, bare};
 use crate::access::{Allowed, Read};
 use crate::naming::subscribe;
 use crate::operations::Page;
-use crate::operations::naming::agreed::{Checker, Cluster, Said, Selector};
-use crate::operations::naming::{Code as Fault, Unfit, services};
+use crate::operations::naming::agreed::{Checker, Cluster, Selector, ServiceSettings};
+use crate::operations::naming::{NamingCode, NamingError, services};
 use crate::operations::waited::IsWaited;
 use crate::text::pairs::decode;
 
 /// How long other nodes may take to say who subscribed there.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-pub(super) async fn create(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn create(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, said) = {
         let parameters = request.parameters()?;
         let (protect_threshold, selector, metadata) = described(request, &parameters)?;
         // v1 makes persistent services only.
         let is_ephemeral = !request.is_v1() && parameters.flag(&["ephemeral"], false)?;
         let clusters = Default::default();
-        let said = Said { is_ephemeral, protect_threshold, selector, metadata, clusters };
+        let said =
+            ServiceSettings { is_ephemeral, protect_threshold, selector, metadata, clusters };
         (request.allowed(&parameters)?, said)
     };
     services::create(&request.app.node, &key, said, request.app.deadline()).await?;
@@ -38,7 +39,7 @@ pub(super) async fn create(request: &Request) -> Result<Response, Trouble> {
 
 /// What is said of a service; what is not sent becomes nothing.
 fn described(
-    request: &Request,
+    request: &NamingRequest,
     parameters: &Parameters<'_>,
 ) -> Result<(f32, Selector, Metadata), Trouble> {
     let text = parameters.text("selector")?.unwrap_or_default();
@@ -55,7 +56,7 @@ fn described(
     Ok((parameters.number("protectThreshold", 0.0)?, selector, parameters.metadata()?))
 }
 
-pub(super) async fn update(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, said) = {
         let parameters = request.parameters()?;
         let key = request.allowed(&parameters)?;
@@ -73,22 +74,22 @@ pub(super) async fn update(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// What v3's console says of it.
-fn no_service(key: &ServiceKey) -> Unfit {
+fn no_service(key: &ServiceKey) -> NamingError {
     let (namespace, group, name) = (key.namespace(), key.group(), key.name());
     let text = format!(
         "service Service{{namespace='{namespace}', group='{group}', name='{name}', \
          ephemeral=true, revision=0}} is not exist."
     );
-    Unfit::not_found(Fault::NoService, text)
+    NamingError::not_found(NamingCode::NoService, text)
 }
 
-pub(super) async fn remove(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn remove(request: &NamingRequest) -> Result<Response, Trouble> {
     let key = request.allowed(&request.parameters()?)?;
     services::remove(&request.app.node, &key, request.app.deadline()).await?;
     Ok(request.done())
 }
 
-pub(super) fn get(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn get(request: &NamingRequest) -> Result<Response, Trouble> {
     let key = request.allowed(&request.parameters()?)?;
     let node = &request.app.node;
     if request.asked.dialect == Dialect::Console && !services::exists(node, &key) {
@@ -99,7 +100,7 @@ pub(super) fn get(request: &Request) -> Result<Response, Trouble> {
 }
 
 /// A service as the console of old generations shows it.
-pub(super) fn of_catalog(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn of_catalog(request: &NamingRequest) -> Result<Response, Trouble> {
     let key = request.allowed(&request.parameters()?)?;
     let node = &request.app.node;
     if !services::exists(node, &key) {
@@ -108,7 +109,7 @@ pub(super) fn of_catalog(request: &Request) -> Result<Response, Trouble> {
     Ok(bare(rows::of_catalog(&services::get(node, &key)?)))
 }
 
-pub(super) async fn set_cluster(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, name, cluster) = {
         let parameters = request.parameters()?;
         let key = request.allowed(&parameters)?;
@@ -136,7 +137,7 @@ pub(super) async fn set_cluster(request: &Request) -> Result<Response, Trouble> 
 }
 
 /// Who subscribed, at all nodes unless `aggregation=false`.
-pub(super) async fn subscribers(request: &Request) -> Result<Response, Trouble> {
+pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, is_of_all, (page, size)) = {
         let parameters = request.parameters()?;
         let size = if request.is_v1() { 1000 } else { 100 };
@@ -177,16 +178,19 @@ pub(super) async fn subscribers(request: &Request) -> Result<Response, Trouble> 
     })))
 }
 
-pub(super) fn selector_types(request: &Request) -> Response {
+pub(super) fn selector_types(request: &NamingRequest) -> Response {
     let types = ["label", "none"];
     if request.is_v1() { rest(200, None, types) } else { request.value(types) }
 }
 
 /// The names of services that fit, of one namespace or of all.
-pub(super) fn all_names(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn all_names(
+    request: &NamingRequest,
+    is_waited: &IsWaited,
+) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let namespace = parameters.text("namespaceId")?;
-    let fits = rows::Pattern::new(&parameters.text("expr")?.unwrap_or_default());
+    let fits = rows::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
     let mut names = std::collections::BTreeMap::<_, Vec<String>>::new();
     let mut count = 0;
     let (node, caller) = (&request.app.node, &request.client.caller);
@@ -201,7 +205,10 @@ pub(super) fn all_names(request: &Request, is_waited: &IsWaited) -> Result<Respo
 }
 
 /// The same as releases before 2.0 gave it: plain names.
-pub(super) fn all_dom_names(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn all_dom_names(
+    request: &NamingRequest,
+    is_waited: &IsWaited,
+) -> Result<Response, Trouble> {
     let all = services::all(&request.app.node, &request.client.caller, None, is_waited);
     let mut names = std::collections::BTreeMap::<_, Vec<&str>>::new();
     for key in &all {
@@ -211,12 +218,13 @@ pub(super) fn all_dom_names(request: &Request, is_waited: &IsWaited) -> Result<R
 }
 
 /// Services with how many instances they have, or with the instances themselves.
-pub(super) fn list(request: &Request, is_waited: &IsWaited) -> Result<Response, Trouble> {
+pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let namespace = parameters.namespace()?;
     let (page, size) = parameters.page(100)?;
-    let pattern =
-        |name| Ok::<_, Trouble>(rows::Pattern::new(&parameters.text(name)?.unwrap_or_default()));
+    let pattern = |name| {
+        Ok::<_, Trouble>(rows::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
+    };
     let (name, group) = (pattern("serviceNameParam")?, pattern("groupNameParam")?);
     let hides = if request.is_v1() { "hasIpCount" } else { "ignoreEmptyService" };
     let hides_empty = parameters.strict_flag(hides, false)?;
@@ -245,7 +253,7 @@ pub(super) fn list(request: &Request, is_waited: &IsWaited) -> Result<Response, 
 }
 
 /// The instances of a service as they are: disabled and unhealthy ones among them.
-pub(super) fn instances(request: &Request) -> Result<Response, Trouble> {
+pub(super) fn instances(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
     let dialect = request.asked.dialect;

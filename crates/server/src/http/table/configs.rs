@@ -2,7 +2,7 @@
 
 use hyper::Method;
 
-use super::{Place, Row};
+use super::{PathRoot, Row};
 use crate::http::envelope::Dialect;
 use crate::http::manage::{ConfigOperation, ConfigRoute};
 use crate::http::route::Route;
@@ -11,7 +11,7 @@ macro_rules! configs {
     ($($method:ident $place:ident $path:literal $dialect:ident $operation:ident;)*) => {
         pub(super) const ROWS: &[Row] = &[$(Row {
             method: Method::$method,
-            place: Place::$place,
+            place: PathRoot::$place,
             path: $path,
             route: Route::Manage(ConfigRoute {
                 dialect: Dialect::$dialect,

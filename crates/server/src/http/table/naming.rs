@@ -3,7 +3,7 @@
 
 use hyper::Method;
 
-use super::{Place, Row};
+use super::{PathRoot, Row};
 use crate::http::envelope::Dialect;
 use crate::http::naming::Class::{Admin, Client, Console, Lasting};
 use crate::http::naming::{NamingOperation, NamingRoute};
@@ -13,7 +13,7 @@ macro_rules! naming {
     ($($method:ident $place:ident $path:literal $dialect:ident $operation:ident $class:expr;)*) => {
         pub(super) const ROWS: &[Row] = &[$(Row {
             method: Method::$method,
-            place: Place::$place,
+            place: PathRoot::$place,
             path: $path,
             route: Route::Naming(NamingRoute {
                 dialect: Dialect::$dialect,

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 
-use super::{Place, Row};
+use super::{PathRoot, Row};
 use crate::http::audit::AuditRoute;
 use crate::http::changes::ChangesRoute;
 use crate::http::cluster::ClusterRoute;
@@ -10,7 +10,7 @@ use crate::http::envelope::Dialect;
 use crate::http::locks::LockRoute;
 use crate::http::login::browser::BrowserRoute;
 use crate::http::members::MembersRoute;
-use crate::http::probe::Form;
+use crate::http::probe::ProbeForm;
 use crate::http::rights::RightsRoute;
 use crate::http::route::Route;
 use crate::http::route::Route::*;
@@ -31,7 +31,7 @@ macro_rules! other {
     ($($method:ident $place:ident $path:literal $route:expr;)*) => {
         pub(super) const ROWS: &[Row] = &[$(Row {
             method: Method::$method,
-            place: Place::$place,
+            place: PathRoot::$place,
             path: $path,
             route: $route,
         }),*];
@@ -40,7 +40,7 @@ macro_rules! other {
 
 other! {
     GET Context "" Welcome;
-    GET Both "/actuator/health" Liveness(Form::Spring);
+    GET Both "/actuator/health" Liveness(ProbeForm::Spring);
     GET Context "/actuator/prometheus" Metrics;
     GET Root "/console" Console;
     GET Context "/index.html" Welcome;
@@ -95,8 +95,8 @@ other! {
     POST Both "/v1/auth/users/admin" v1(UsersOperation::First);
     POST Both "/v1/auth/users/login" Login;
     GET Both "/v1/auth/users/search" v1(UsersOperation::Names);
-    GET Both "/v1/console/health/liveness" Liveness(Form::Text);
-    GET Both "/v1/console/health/readiness" Readiness(Form::Text);
+    GET Both "/v1/console/health/liveness" Liveness(ProbeForm::Text);
+    GET Both "/v1/console/health/readiness" Readiness(ProbeForm::Text);
     GET Both "/v1/console/server/announcement" Announcement { is_old: true };
     GET Both "/v1/console/server/guide" Announcement { is_old: true };
     GET Both "/v1/console/server/state" ServerState(false);
@@ -119,8 +119,8 @@ other! {
     GET Both "/v1/ns/raft/leader" RaftLeader;
     GET Both "/v1/ns/raft/peer" RaftPeer;
     GET Both "/v1/ns/raft/state" RaftState;
-    GET Both "/v2/console/health/liveness" Liveness(Form::Result);
-    GET Both "/v2/console/health/readiness" Readiness(Form::Result);
+    GET Both "/v2/console/health/liveness" Liveness(ProbeForm::Result);
+    GET Both "/v2/console/health/readiness" Readiness(ProbeForm::Result);
     PUT Context "/v2/core/cluster/lookup" Members(MembersRoute::Change);
     GET Context "/v2/core/cluster/node/list" Members(MembersRoute::List);
     PUT Context "/v2/core/cluster/node/list" Members(MembersRoute::Change);
@@ -133,10 +133,10 @@ other! {
     PUT Context "/v3/admin/core/cluster/node/list" Members(MembersRoute::Change);
     GET Context "/v3/admin/core/cluster/node/self" Members(MembersRoute::This);
     POST Context "/v3/admin/core/ops/raft" Cluster(ClusterRoute::OpsV3);
-    GET Both "/v3/admin/core/ops/readiness" Readiness(Form::Result);
+    GET Both "/v3/admin/core/ops/readiness" Readiness(ProbeForm::Result);
     GET Both "/v3/admin/core/state" ServerState(true);
-    GET Both "/v3/admin/core/state/liveness" Liveness(Form::Result);
-    GET Both "/v3/admin/core/state/readiness" Readiness(Form::Result);
+    GET Both "/v3/admin/core/state/liveness" Liveness(ProbeForm::Result);
+    GET Both "/v3/admin/core/state/readiness" Readiness(ProbeForm::Result);
     POST Both "/v3/auth/permission" v3(UsersOperation::Grant);
     DELETE Both "/v3/auth/permission" v3(UsersOperation::Revoke);
     GET Both "/v3/auth/permission" v3(UsersOperation::HasPermission);
@@ -154,8 +154,8 @@ other! {
     GET Both "/v3/auth/user/search" v3(UsersOperation::Names);
     GET Context "/v3/client/cs/config" GetV3;
     GET Both "/v3/console/core/cluster/nodes" Members(MembersRoute::ListByKeyword);
-    GET Both "/v3/console/health/liveness" Liveness(Form::Result);
-    GET Both "/v3/console/health/readiness" Readiness(Form::Console);
+    GET Both "/v3/console/health/liveness" Liveness(ProbeForm::Result);
+    GET Both "/v3/console/health/readiness" Readiness(ProbeForm::Console);
     GET Both "/v3/console/server/announcement" Announcement { is_old: false };
     GET Both "/v3/console/server/guide" Announcement { is_old: false };
     GET Both "/v3/console/server/state" ServerState(false);

@@ -20,7 +20,7 @@ use quorate_core::watch::{Announcement, ClientMd5};
 use tokio::time::{Instant, sleep};
 
 use super::super::client::Client;
-use super::super::long_poll::{self, Line, write_changed};
+use super::super::long_poll::{self, ListenLine, write_changed};
 use super::super::response::{
     JSON, Refused, Response, error_page, forbid_caching, invalid, malformed, respond, stamp, value,
 };
@@ -29,7 +29,7 @@ use crate::access::{Allowed, Caller, Read, Resource};
 use crate::app::App;
 use crate::client_log::{self, PollLine};
 use crate::metrics::PollAnswer;
-use crate::operations::listen::{self, Registered};
+use crate::operations::listen::{self, RegisteredPoll};
 use crate::text::pairs::{Form, Pairs};
 
 static TIMEOUT: HeaderName = HeaderName::from_static("long-pulling-timeout");
@@ -70,7 +70,7 @@ struct PollForm {
 /// What comes after reading.
 enum Next {
     Answer(Box<Response>),
-    Hold(Held),
+    Hold(HeldPoll),
     Deny,
 }
 
@@ -121,7 +121,7 @@ where
     let line = ip.map(|ip| {
         let number = |number| u32::try_from(number).unwrap_or(u32::MAX);
         let (keys, length) = (number(asked.count), number(asked.length));
-        Box::new(Arrived { line: PollLine { ip: ip.into_boxed_str(), keys, length }, start })
+        Box::new(PollLogLine { line: PollLine { ip: ip.into_boxed_str(), keys, length }, start })
     });
     decide(&app, &client.caller, asked, &labels, line)
 }
@@ -205,7 +205,7 @@ fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), Ref
     Ok((keys, impossible, count))
 }
 
-fn key(line: &Line<'_>) -> Option<GroupKey> {
+fn key(line: &ListenLine<'_>) -> Option<GroupKey> {
     GroupKey::parse(line.tenant, line.group, line.data_id).ok()
 }
 
@@ -217,7 +217,7 @@ fn version(text: &str) -> u64 {
 }
 
 /// A poll's line in the client log, begun.
-struct Arrived {
+struct PollLogLine {
     line: PollLine,
     start: Instant,
 }
@@ -228,7 +228,7 @@ fn decide(
     caller: &Caller,
     asked: PollForm,
     labels: &Labels,
-    arrived: Option<Box<Arrived>>,
+    arrived: Option<Box<PollLogLine>>,
 ) -> Next {
     let store = app.node.store();
     let PollForm { keys, impossible, count: _, length: _, timeout, no_hang_up, version } = asked;
@@ -273,10 +273,10 @@ fn decide(
         return empty_now(PollAnswer::NoHangup);
     }
     match listen::register(app.node.polls(), store, keys, labels) {
-        Registered::Differs(changed) => instant(&changed, impossible),
-        Registered::Full => Next::Deny,
-        Registered::Closed => empty_now(PollAnswer::Closed),
-        Registered::Same(poll) => {
+        RegisteredPoll::Differs(changed) => instant(&changed, impossible),
+        RegisteredPoll::Full => Next::Deny,
+        RegisteredPoll::Closed => empty_now(PollAnswer::Closed),
+        RegisteredPoll::Same(poll) => {
             // Read as late as the reference does: a wrong number only matters to who is held.
             let Ok(asked_ms) = timeout.parse::<i64>() else {
                 return Next::Answer(invalid(&format!("For input string: \"{timeout}\"")));
@@ -284,7 +284,7 @@ fn decide(
             let asked = Duration::from_millis(u64::try_from(asked_ms).unwrap_or_default());
             let hold = switches.least_hold.max(asked.saturating_sub(switches.lead)).min(MAX_HOLD);
             let (deadline, caller) = (Instant::now() + hold, caller.clone());
-            Next::Hold(Held { poll, deadline, fixed: None, arrived, caller })
+            Next::Hold(HeldPoll { poll, deadline, fixed: None, arrived, caller })
         }
     }
 }
@@ -294,19 +294,19 @@ fn hold_fixed(
     caller: &Caller,
     fixed: Fixed,
     interval: Duration,
-    arrived: Option<Box<Arrived>>,
+    arrived: Option<Box<PollLogLine>>,
 ) -> Next {
     // Held under no key: changes do not matter until the interval is over.
     let none = Allowed::by_server(Vec::new());
     match listen::register(app.node.polls(), app.node.store(), none, &Labels::default()) {
-        Registered::Same(poll) => {
+        RegisteredPoll::Same(poll) => {
             let fixed = Some(Box::new(fixed));
             let deadline = Instant::now() + interval.min(MAX_HOLD);
             let caller = caller.clone();
-            Next::Hold(Held { poll, deadline, fixed, arrived, caller })
+            Next::Hold(HeldPoll { poll, deadline, fixed, arrived, caller })
         }
-        Registered::Differs(_) | Registered::Full => Next::Deny,
-        Registered::Closed => {
+        RegisteredPoll::Differs(_) | RegisteredPoll::Full => Next::Deny,
+        RegisteredPoll::Closed => {
             app.metrics.polled(PollAnswer::Closed);
             Next::Answer(Box::new(unchanged(app)))
         }
@@ -321,15 +321,15 @@ struct Fixed {
 }
 
 /// A held poll.
-struct Held {
+struct HeldPoll {
     poll: Poll,
     deadline: Instant,
     fixed: Option<Box<Fixed>>,
-    arrived: Option<Box<Arrived>>,
+    arrived: Option<Box<PollLogLine>>,
     caller: Caller,
 }
 
-impl Held {
+impl HeldPoll {
     async fn wait(self, app: &App) -> Response {
         let Self { poll, deadline, fixed, arrived, caller } = self;
         match poll.wait(deadline).await {
@@ -358,7 +358,7 @@ fn timed_out(
     app: &App,
     caller: &Caller,
     fixed: Option<Box<Fixed>>,
-    arrived: Option<Box<Arrived>>,
+    arrived: Option<Box<PollLogLine>>,
 ) -> Response {
     let Some(fixed) = fixed else {
         app.metrics.polled(PollAnswer::Timeout);

@@ -11,7 +11,7 @@ use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
 
 use super::super::client::Client;
-use super::super::options::{self, Options, Unreadable};
+use super::super::options::{self, InvalidOption, Options};
 use super::super::response::{JSON, Refused, Response, invalid, json, malformed, stamp};
 use super::super::{body, caller, check, manage};
 use super::{done, not_done, optional, required, writer};
@@ -114,8 +114,8 @@ pub(super) fn read(
         ..PublishRequest::new(key, content, writer(&pairs, headers, client)?)
     };
     let options = Options::read(&pairs).map_err(|why| match why {
-        Unreadable::Malformed(why) => malformed(why),
-        Unreadable::Value(why) => invalid(&why),
+        InvalidOption::Malformed(why) => malformed(why),
+        InvalidOption::Value(why) => invalid(&why),
     })?;
     Ok(PublishForm { request, tenant: tenant.into_owned(), options })
 }

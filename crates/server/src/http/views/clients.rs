@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::super::response::Refused;
-use super::Parameters;
+use super::ViewParameters;
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::clients::{self, Listener};
+use crate::operations::clients::{self, ListeningClient};
 
 /// Clients of an answer: unless told otherwise, and at most.
 const CLIENTS: (usize, usize) = (1000, 10_000);
@@ -14,7 +14,7 @@ const CLIENTS: (usize, usize) = (1000, 10_000);
 pub(super) async fn answer(
     app: &App,
     caller: &Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let key = caller.may(parameters.key()?)?;
     let most = parameters.number("limit", CLIENTS.0, CLIENTS.1)?;
@@ -29,8 +29,8 @@ pub(super) async fn answer(
     }))
 }
 
-fn row(node: &str, listener: &Listener) -> Value {
-    let Listener { address, app, tag, polls, md5, is_current } = listener;
+fn row(node: &str, listener: &ListeningClient) -> Value {
+    let ListeningClient { address, app, tag, polls, md5, is_current } = listener;
     let protocol = if *polls { "http" } else { "grpc" };
     json!({
         "address": address,

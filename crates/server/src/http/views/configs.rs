@@ -3,11 +3,11 @@
 use serde_json::{Value as Json, json};
 
 use super::super::response::Refused;
-use super::{Parameters, SEPARATOR, key_at, no_place, place_of, row, walk};
+use super::{SEPARATOR, ViewParameters, key_at, no_place, place_of, row, walk};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::catalog::{self, CatalogFilter, Place, Row, Sort, Value};
-use crate::operations::search::{Filter, Match, Within, id_of};
+use crate::operations::catalog::{self, CatalogCursor, CatalogFilter, CatalogRow, Sort, Value};
+use crate::operations::search::{Filter, TextMatcher, Within, id_of};
 
 /// Rows of an answer: unless told otherwise, and at most.
 pub(super) const ROWS: (usize, usize) = (100, 1000);
@@ -15,7 +15,7 @@ pub(super) const ROWS: (usize, usize) = (100, 1000);
 pub(super) async fn answer(
     app: &App,
     caller: Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Json, Refused> {
     let wanted = read(parameters)?;
     let step =
@@ -25,16 +25,17 @@ pub(super) async fn answer(
     Ok(json!({"total": step.total, "configs": rows, "next": step.next.as_ref().map(written)}))
 }
 
-fn read(parameters: &Parameters<'_>) -> Result<CatalogFilter, Refused> {
-    let like = |name| Ok::<_, Refused>(Match::like(&parameters.text(name)?.unwrap_or_default()));
+fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
+    let like =
+        |name| Ok::<_, Refused>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()));
     let within = parameters.namespace()?;
     let filter = Filter {
-        within: within.map_or(Within::Matching(Match::Any), Within::One),
+        within: within.map_or(Within::Matching(TextMatcher::Any), Within::One),
         data_id: like("dataId")?,
         group: like("group")?,
         app: like("app")?,
-        content: Match::Any,
-        tags: parameters.list("tags")?.iter().map(|tag| Match::like(tag)).collect(),
+        content: TextMatcher::Any,
+        tags: parameters.list("tags")?.iter().map(|tag| TextMatcher::like(tag)).collect(),
         types: parameters.list("type")?,
     };
     let words =
@@ -60,7 +61,7 @@ fn read(parameters: &Parameters<'_>) -> Result<CatalogFilter, Refused> {
 }
 
 /// A place as `next` has it: a writer's name may hold anything, so it comes last.
-fn written(place: &Place) -> String {
+fn written(place: &CatalogCursor) -> String {
     let key = place_of(&place.key);
     match &place.value {
         Value::None => key,
@@ -69,9 +70,9 @@ fn written(place: &Place) -> String {
     }
 }
 
-fn place_at(text: &str, sort: Sort) -> Option<Place> {
+fn place_at(text: &str, sort: Sort) -> Option<CatalogCursor> {
     if sort == Sort::Name {
-        return Some(Place { value: Value::None, key: key_at(text)? });
+        return Some(CatalogCursor { value: Value::None, key: key_at(text)? });
     }
     let (before, _) = text.match_indices(SEPARATOR).nth(2)?;
     let (key, value) = (text.get(..before)?, text.get(before + SEPARATOR.len_utf8()..)?);
@@ -80,11 +81,11 @@ fn place_at(text: &str, sort: Sort) -> Option<Place> {
         Sort::Time => Value::Time(value.parse().ok()?),
         Sort::DataId | Sort::User => Value::Text(value.to_owned()),
     };
-    Some(Place { value, key: key_at(key)? })
+    Some(CatalogCursor { value, key: key_at(key)? })
 }
 
-fn shown(of: &Row) -> Json {
-    let Row { key, datum, has_gray, may_write } = of;
+fn shown(of: &CatalogRow) -> Json {
+    let CatalogRow { key, datum, has_gray, may_write } = of;
     let detail = datum.detail();
     row(
         key,

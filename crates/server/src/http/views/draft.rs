@@ -11,7 +11,7 @@ use crate::operations::validation::{Mistake, mistake};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Draft {
+struct DraftForm {
     r#type: String,
     content: String,
 }
@@ -19,7 +19,7 @@ struct Draft {
 pub(super) async fn answer(whole: Whole) -> Result<Value, Refused> {
     off_thread(whole.bytes.len() > LARGE_BYTES / 4, move || {
         let draft = serde_json::from_slice(&whole.bytes);
-        let Draft { r#type: kind, content } = draft.map_err(|error| bad(&error.to_string()))?;
+        let DraftForm { r#type: kind, content } = draft.map_err(|error| bad(&error.to_string()))?;
         let known = ContentType::parse_or_text(&kind);
         if known.as_str() != kind {
             return Err(bad(&format!("type {kind:?} is not known")));

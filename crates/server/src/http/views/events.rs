@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::super::response::{PLAIN_JSON, Refused, Response, json as answer_json, stamp};
-use super::{Parameters, SEPARATOR, no_place, refused, row};
+use super::{SEPARATOR, ViewParameters, no_place, refused, row};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::news::{Heard, LOOK_EVERY, List, Told};
+use crate::operations::news::{LOOK_EVERY, NewsCursor, StaleList, UnheardNews};
 
 /// How long a request is held, in milliseconds: unless told otherwise, and at most.
 const HELD_MS: (usize, usize) = (30_000, 60_000);
@@ -32,7 +32,7 @@ pub(crate) fn answer(
     let asked = read(head);
     async move {
         let told = match asked {
-            Ok((None, _)) => Ok(Told::nothing(app.naming.news.heard())),
+            Ok((None, _)) => Ok(UnheardNews::nothing(app.naming.news.heard())),
             Ok((Some(heard), hold)) => wait(&app, &caller, heard, hold).await,
             Err(refused) => Err(refused),
         };
@@ -45,8 +45,8 @@ pub(crate) fn answer(
     }
 }
 
-fn read(head: &Parts) -> Result<(Option<Heard>, Duration), Refused> {
-    let parameters = Parameters::read(head)?;
+fn read(head: &Parts) -> Result<(Option<NewsCursor>, Duration), Refused> {
+    let parameters = ViewParameters::read(head)?;
     let ms = parameters.number("timeoutMs", HELD_MS.0, HELD_MS.1)?;
     let after = parameters.text("after")?;
     let heard = after.map(|text| heard_of(&text).ok_or_else(no_place)).transpose()?;
@@ -56,13 +56,13 @@ fn read(head: &Parts) -> Result<(Option<Heard>, Duration), Refused> {
 async fn wait(
     app: &App,
     caller: &Caller,
-    mut heard: Heard,
+    mut heard: NewsCursor,
     hold: Duration,
-) -> Result<Told, Refused> {
+) -> Result<UnheardNews, Refused> {
     let deadline = Instant::now() + hold;
     let poll = match app.node.polls().open(Vec::new(), Labels::default()) {
         Ok(poll) => poll,
-        Err(PollRefused::Closed) => return Ok(Told::nothing(heard)),
+        Err(PollRefused::Closed) => return Ok(UnheardNews::nothing(heard)),
         Err(full @ (PollRefused::Polls { .. } | PollRefused::Keys { .. })) => {
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, &full.to_string()));
         }
@@ -75,8 +75,8 @@ async fn wait(
     loop {
         newest.mark_unchanged();
         let Some(caller) = app.access.current(caller) else {
-            let mut told = Told::nothing(heard);
-            told.again.insert(List::Access);
+            let mut told = UnheardNews::nothing(heard);
+            told.again.insert(StaleList::Access);
             return Ok(told);
         };
         let told = news.since(heard, &caller);
@@ -93,13 +93,14 @@ async fn wait(
 }
 
 /// As `next` has it.
-fn written(heard: &Heard) -> String {
-    let Heard { cluster, revision: Revision(revision), number, by: SetId { node, epoch } } = heard;
+fn written(heard: &NewsCursor) -> String {
+    let NewsCursor { cluster, revision: Revision(revision), number, by: SetId { node, epoch } } =
+        heard;
     let parts = [revision, number, node, epoch, cluster];
     parts.map(|part| format!("{part:x}")).join(&SEPARATOR.to_string())
 }
 
-fn heard_of(text: &str) -> Option<Heard> {
+fn heard_of(text: &str) -> Option<NewsCursor> {
     let parts = text.split(SEPARATOR).map(|part| u64::from_str_radix(part, 16).ok());
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
     let (revision, number, node, epoch, cluster) = match parts[..] {
@@ -108,22 +109,22 @@ fn heard_of(text: &str) -> Option<Heard> {
         [revision, number, node, epoch] => (revision, number, node, epoch, 0),
         _ => return None,
     };
-    Some(Heard { cluster, revision: Revision(revision), number, by: SetId { node, epoch } })
+    Some(NewsCursor { cluster, revision: Revision(revision), number, by: SetId { node, epoch } })
 }
 
-fn shown(told: &Told) -> Value {
-    let Told { heard, configs, services, again } = told;
+fn shown(told: &UnheardNews) -> Value {
+    let UnheardNews { heard, configs, services, again } = told;
     let config =
         |(key, revision): (&GroupKey, &Revision)| row(key, json!({"revision": revision.0}));
     let service = services
         .iter()
         .map(|key| json!({"namespace": key.namespace(), "group": key.group(), "name": key.name()}));
-    let list = |list: &List| match list {
-        List::Configs => "configs",
-        List::Services => "services",
-        List::Namespaces => "namespaces",
-        List::Members => "members",
-        List::Access => "access",
+    let list = |list: &StaleList| match list {
+        StaleList::Configs => "configs",
+        StaleList::Services => "services",
+        StaleList::Namespaces => "namespaces",
+        StaleList::Members => "members",
+        StaleList::Access => "access",
     };
     json!({
         "next": written(heard),
@@ -140,7 +141,7 @@ mod tests {
     #[test]
     fn what_was_heard_is_read_as_it_is_written() {
         let by = SetId { node: u64::MAX, epoch: 3 };
-        let heard = Heard { cluster: 99, revision: Revision(4711), number: 17, by };
+        let heard = NewsCursor { cluster: 99, revision: Revision(4711), number: 17, by };
         assert_eq!(heard_of(&written(&heard)), Some(heard));
         assert_eq!(heard_of("1~2~3~4").map(|heard| heard.cluster), Some(0));
         for text in ["", "1~2~3", "1~2~3~4~5~6", "1~2~3~x", "~~~"] {

@@ -5,11 +5,11 @@ use quorate_core::kind::history::{Kept, Operation};
 use serde_json::{Value, json};
 
 use super::super::response::Refused;
-use super::{Parameters, no_place, row, walk};
+use super::{ViewParameters, no_place, row, walk};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::history::{self, HistoryFilter, Shown};
-use crate::operations::search::Match;
+use crate::operations::history::{self, HistoryFilter, WholeRecord};
+use crate::operations::search::TextMatcher;
 
 /// Records of an answer: unless told otherwise, and at most.
 const RECORDS: (usize, usize) = (50, 200);
@@ -17,9 +17,10 @@ const RECORDS: (usize, usize) = (50, 200);
 pub(super) async fn answer(
     app: &App,
     caller: Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
-    let like = |name| Ok::<_, Refused>(Match::like(&parameters.text(name)?.unwrap_or_default()));
+    let like =
+        |name| Ok::<_, Refused>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()));
     let before = parameters.text("after")?;
     let wanted = HistoryFilter {
         within: parameters.namespace()?,
@@ -37,7 +38,7 @@ pub(super) async fn answer(
 }
 
 /// What cannot be read of a damaged record is null.
-fn shown((stub, whole): &Shown) -> Value {
+fn shown((stub, whole): &WholeRecord) -> Value {
     let operation = match stub.operation {
         Operation::Insert => "create",
         Operation::Update => "update",

@@ -4,7 +4,7 @@ use hyper::http::request::Parts;
 use serde_json::{Map, Value, json};
 
 use super::super::response::Refused;
-use super::{Client, Parameters, caller, walk};
+use super::{Client, ViewParameters, caller, walk};
 use crate::access::{Action, Area, Caller, Resource, Stance};
 use crate::app::App;
 use crate::operations::counts::{self, Counts, OfNamespace};
@@ -20,7 +20,7 @@ pub(super) fn answer(
     app: &App,
     client: &Client,
     head: &Parts,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let Client { peer, caller: who, .. } = client;
     let mode = match app.access.stance() {
@@ -63,7 +63,7 @@ fn may(who: &Caller, key: &impl Resource) -> String {
 }
 
 /// What may be done to the key that is asked about, if there is one.
-fn of_key(who: &Caller, parameters: &Parameters<'_>) -> Result<Option<String>, Refused> {
+fn of_key(who: &Caller, parameters: &ViewParameters<'_>) -> Result<Option<String>, Refused> {
     if let Some(key) = parameters.service()? {
         return Ok(Some(may(who, &key)));
     }

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::super::response::Refused;
-use super::{Parameters, bad, place_of, row, walk};
+use super::{ViewParameters, bad, place_of, row, walk};
 use crate::access::Caller;
 use crate::app::App;
-use crate::operations::lines::{self, Line, LineQuery, Match, Needle};
+use crate::operations::lines::{self, LineMatch, LineQuery, MatchedLine, Needle};
 
 /// Matches of an answer, and of one configuration: unless told otherwise, and at most.
 const MATCHES: (usize, usize) = (100, 500);
@@ -15,7 +15,7 @@ const LINES: (usize, usize) = (5, 100);
 pub(super) async fn answer(
     app: &App,
     caller: Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let text = parameters.text("text")?.unwrap_or_default();
     let allowed = || format!("text: 1 to {} characters in one line are allowed", Needle::LONGEST);
@@ -33,9 +33,9 @@ pub(super) async fn answer(
     Ok(json!({"matches": rows, "next": found.next.as_ref().map(place_of)}))
 }
 
-fn shown(of: &Match) -> Value {
-    let Match { key, content_type, line } = of;
-    let Line { number, column, before, found, after, is_cut } = line;
+fn shown(of: &LineMatch) -> Value {
+    let LineMatch { key, content_type, line } = of;
+    let MatchedLine { number, column, before, found, after, is_cut } = line;
     row(
         key,
         json!({

@@ -11,15 +11,15 @@ use tokio::time::Instant;
 
 use super::super::response::Refused;
 use super::configs::ROWS;
-use super::{Parameters, bad, failed, refused, walk};
+use super::{ViewParameters, bad, failed, refused, walk};
 use crate::access::{Allowed, Caller, Read};
 use crate::app::App;
 use crate::naming::info::Texts;
 use crate::naming::subscribe::{self, Subscriber};
-use crate::operations::Part;
-use crate::operations::naming::Unfit;
-use crate::operations::naming::found::{self, Row, ServiceFilter};
-use crate::operations::naming::several::{self, Change};
+use crate::operations::ListPart;
+use crate::operations::naming::NamingError;
+use crate::operations::naming::found::{self, ServiceFilter, ServiceSummary};
+use crate::operations::naming::several::{self, InstanceUpdate};
 use crate::parameters::naming as check;
 
 /// How long other nodes may take to say who subscribed there.
@@ -28,20 +28,20 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const MOST_CHANGED: usize = 1000;
 
 /// A part of a list, with its rows under their name.
-fn part<T>(name: &str, part: Part<T>, row: impl Fn(T) -> Value) -> Value {
-    let Part { total, items, next } = part;
+fn part<T>(name: &str, part: ListPart<T>, row: impl Fn(T) -> Value) -> Value {
+    let ListPart { total, items, next } = part;
     let rows: Vec<Value> = items.into_iter().map(row).collect();
     json!({"total": total, name: rows, "next": next.map(|next| next.to_string())})
 }
 
-fn size(parameters: &Parameters<'_>) -> Result<(usize, usize), Refused> {
+fn size(parameters: &ViewParameters<'_>) -> Result<(usize, usize), Refused> {
     Ok((parameters.position()?, parameters.number("limit", ROWS.0, ROWS.1)?))
 }
 
 pub(super) async fn answer(
     app: &App,
     caller: Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let (skip, most) = size(parameters)?;
     let wanted = ServiceFilter {
@@ -56,7 +56,7 @@ pub(super) async fn answer(
         walk(app, move |app, is_waited| found::find(&app.node, &caller, &wanted, is_waited))
             .await?;
     Ok(part("services", found, |row| {
-        let Row {
+        let ServiceSummary {
             key,
             clusters,
             instances,
@@ -84,7 +84,7 @@ pub(super) async fn answer(
 /// The service that is asked about, if the caller may read it.
 fn asked(
     caller: &Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Allowed<Read, ServiceKey>, Refused> {
     let key = parameters.service()?.ok_or_else(|| bad("service: a name is wanted"))?;
     Ok(caller.may(key)?)
@@ -93,7 +93,7 @@ fn asked(
 pub(super) fn instances(
     app: &App,
     caller: &Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let key = asked(caller, parameters)?;
     let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
@@ -117,7 +117,7 @@ pub(super) fn instances(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Changed {
+struct InstancesForm {
     #[serde(default)]
     namespace: String,
     group: String,
@@ -143,8 +143,10 @@ fn default_cluster() -> Box<str> {
 }
 
 pub(super) async fn change(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, Refused> {
-    let wanted: Changed = serde_json::from_slice(bytes).map_err(|error| bad(&error.to_string()))?;
-    let Changed { namespace, group, service, instances, weight, is_enabled, metadata } = wanted;
+    let wanted: InstancesForm =
+        serde_json::from_slice(bytes).map_err(|error| bad(&error.to_string()))?;
+    let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
+        wanted;
     let key = caller.may(super::service(&namespace, &group, &service)?)?;
     if !(1..=MOST_CHANGED).contains(&instances.len()) {
         return Err(bad(&format!("instances: 1 to {MOST_CHANGED} are allowed")));
@@ -162,11 +164,11 @@ pub(super) async fn change(app: &App, caller: &Caller, bytes: &[u8]) -> Result<V
     // Whatever a client could register can be put right here.
     let most = app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
     check::metadata(&put, most).map_err(|why| bad(&why))?;
-    let wanted = Change { weight, enabled: is_enabled, put, taken };
+    let wanted = InstanceUpdate { weight, enabled: is_enabled, put, taken };
     let changed = several::change(&app.node, &key, &places, &wanted, app.deadline()).await;
     let revision = changed.map_err(|unfit| match unfit {
-        Unfit::Refused { status, text, .. } => refused(status, &text),
-        Unfit::Failed(failure) => failed(&failure),
+        NamingError::Refused { status, text, .. } => refused(status, &text),
+        NamingError::Failed(failure) => failed(&failure),
     })?;
     Ok(json!({"revision": revision.0, "instances": places.len()}))
 }
@@ -174,13 +176,13 @@ pub(super) async fn change(app: &App, caller: &Caller, bytes: &[u8]) -> Result<V
 pub(super) async fn subscribers(
     app: &App,
     caller: &Caller,
-    parameters: &Parameters<'_>,
+    parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let (key, (skip, most)) = (asked(caller, parameters)?, size(parameters)?);
     let until = Some(Instant::now() + PATIENCE);
     let (all, silent) = subscribe::everywhere(&app.node, &key, until).await;
     let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
-    let mut answer = part("subscribers", Part::of(all, skip, most), row);
+    let mut answer = part("subscribers", ListPart::of(all, skip, most), row);
     if let Some(answer) = answer.as_object_mut() {
         answer.insert("silentNodes".to_owned(), silent.into());
     }

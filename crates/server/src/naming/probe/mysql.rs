@@ -5,7 +5,7 @@
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{Answer, LIMIT};
+use super::{LIMIT, ProbeResult};
 
 /// Who logs in. A refusal is as good as any other end.
 const USER: &[u8] = b"quorate";
@@ -32,20 +32,20 @@ const UTF8: u8 = 33;
 const QUIT: &[u8] = &[1];
 
 /// Asks a server that was just connected to.
-pub(super) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Answer {
+pub(super) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> ProbeResult {
     let mut head = [0; 5];
     match timeout(LIMIT, stream.read_exact(&mut head)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(_)) | Err(_) => return Answer::Ill,
+        Ok(Err(_)) | Err(_) => return ProbeResult::Ill,
     }
     let [low, middle, high, _, first] = head;
     if first == ERROR {
-        return Answer::Down;
+        return ProbeResult::Down;
     }
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
     // It has greeted, whatever comes of the rest.
     drop(timeout(LIMIT, log_in(stream, length.saturating_sub(1))).await);
-    Answer::Well
+    ProbeResult::Well
 }
 
 /// Reads the rest of a greeting and logs in; `None` when the server has other ideas.
@@ -147,7 +147,7 @@ mod tests {
                 answer
             };
             let (rest, answer) = tokio::join!(serve, ask);
-            assert_eq!((answer, rest), (Answer::Well, end));
+            assert_eq!((answer, rest), (ProbeResult::Well, end));
         }
     }
 }

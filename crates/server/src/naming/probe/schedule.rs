@@ -14,7 +14,7 @@ use crate::operations::naming::switches::Pace;
 
 /// What a check says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ProbeResult {
     Well,
     /// Counts: some of these in a row and the instance is unhealthy.
     Ill,
@@ -45,15 +45,15 @@ impl Probe {
     /// Notes an answer. `Some` when it makes the instance healthy or not.
     pub(super) fn note(
         &mut self,
-        answer: Answer,
+        answer: ProbeResult,
         took: Duration,
         (pace, times): (&Pace, u32),
     ) -> Option<bool> {
         let took_ms = match answer {
-            Answer::Well => u64::try_from(took.as_millis()).unwrap_or(pace.max),
-            Answer::Ill => self.pause_ms.saturating_mul(2),
-            Answer::Down => pace.max,
-            Answer::NotAsked => return None,
+            ProbeResult::Well => u64::try_from(took.as_millis()).unwrap_or(pace.max),
+            ProbeResult::Ill => self.pause_ms.saturating_mul(2),
+            ProbeResult::Down => pace.max,
+            ProbeResult::NotAsked => return None,
         };
         #[expect(clippy::cast_precision_loss, reason = "some seconds in milliseconds")]
         let (old, new) = (self.pause_ms as f32, took_ms as f32);
@@ -63,11 +63,11 @@ impl Probe {
         let least = pace.min.min(pace.max);
         self.pause_ms = u64::try_from(next.as_millis()).unwrap_or(least).clamp(least, pace.max);
         self.agreed = match answer {
-            Answer::Well => self.agreed.max(0) + 1,
-            Answer::Ill | Answer::Down | Answer::NotAsked => self.agreed.min(0) - 1,
+            ProbeResult::Well => self.agreed.max(0) + 1,
+            ProbeResult::Ill | ProbeResult::Down | ProbeResult::NotAsked => self.agreed.min(0) - 1,
         };
         let is_enough = self.agreed.unsigned_abs() >= u64::from(times.max(1));
-        (is_enough || answer == Answer::Down).then_some(answer == Answer::Well)
+        (is_enough || answer == ProbeResult::Down).then_some(answer == ProbeResult::Well)
     }
 }
 
@@ -224,17 +224,17 @@ mod tests {
         let mut probe = Probe::new(Instant::now());
         let mut note = |answer| probe.note(answer, Duration::from_millis(1), (&pace, 3));
         let got: Vec<_> = [
-            Answer::Ill,
-            Answer::NotAsked,
-            Answer::Ill,
-            Answer::Well,
-            Answer::Ill,
-            Answer::Ill,
-            Answer::Ill,
-            Answer::Well,
-            Answer::Well,
-            Answer::Well,
-            Answer::Down,
+            ProbeResult::Ill,
+            ProbeResult::NotAsked,
+            ProbeResult::Ill,
+            ProbeResult::Well,
+            ProbeResult::Ill,
+            ProbeResult::Ill,
+            ProbeResult::Ill,
+            ProbeResult::Well,
+            ProbeResult::Well,
+            ProbeResult::Well,
+            ProbeResult::Down,
         ]
         .map(&mut note)
         .into();

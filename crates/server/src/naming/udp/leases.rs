@@ -9,7 +9,7 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::naming::info::Form;
+use crate::naming::info::InfoForm;
 
 /// Clients and services together.
 const MOST: usize = 100_000;
@@ -29,16 +29,16 @@ pub(super) struct Who {
 
 /// The list that a client asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct List {
+pub(super) struct LeasedList {
     pub(super) clusters: Box<str>,
-    pub(super) form: Form,
+    pub(super) form: InfoForm,
 }
 
 /// What is to be done for a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum LeaseStep {
     /// Send it what it asked for under this number.
-    Send { id: u64, list: List },
+    Send { id: u64, list: LeasedList },
     /// It has not acknowledged two datagrams: there is no third.
     GiveUp,
     /// It has stopped asking.
@@ -46,7 +46,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum LeaseStage {
     /// It knows what there is, as far as can be done.
     Told,
     /// It is to be told.
@@ -57,9 +57,9 @@ enum Stage {
 
 #[derive(Debug)]
 struct Lease {
-    list: List,
+    list: LeasedList,
     asked: Instant,
-    stage: Stage,
+    stage: LeaseStage,
     /// When to look at it again: its place in [`Leases::times`].
     next: Instant,
 }
@@ -84,7 +84,7 @@ impl Default for Leases {
 
 impl Leases {
     /// A client asked for a list. False: there are too many.
-    pub(super) fn ask(&mut self, who: &Who, list: List, now: Instant) -> bool {
+    pub(super) fn ask(&mut self, who: &Who, list: LeasedList, now: Instant) -> bool {
         if let Some(lease) = self.leases.get_mut(who) {
             (lease.list, lease.asked) = (list, now);
             return true;
@@ -93,7 +93,7 @@ impl Leases {
             return false;
         }
         let next = now + FIRST;
-        let lease = Lease { list, asked: now, stage: Stage::Due, next };
+        let lease = Lease { list, asked: now, stage: LeaseStage::Due, next };
         self.leases.insert(who.clone(), lease);
         self.times.insert((next, who.clone()));
         true
@@ -101,13 +101,13 @@ impl Leases {
 
     /// The service has changed.
     pub(super) fn changed(&mut self, who: &Who, now: Instant) {
-        self.turn(who, Stage::Due, |_| now);
+        self.turn(who, LeaseStage::Due, |_| now);
     }
 
     /// A client says that it knows what it was told. False: it was not told that.
     pub(super) fn acknowledged(&mut self, from: SocketAddr, id: u64) -> bool {
         let Some(service) = self.sent.remove(&(from, id)) else { return false };
-        self.turn(&Who { address: from, service }, Stage::Told, |lease| lease.asked + IDLE);
+        self.turn(&Who { address: from, service }, LeaseStage::Told, |lease| lease.asked + IDLE);
         true
     }
 
@@ -117,7 +117,7 @@ impl Leases {
     }
 
     /// What there is to do now, one thing at a time.
-    pub(super) fn step(&mut self, now: Instant) -> Option<(Who, Step)> {
+    pub(super) fn step(&mut self, now: Instant) -> Option<(Who, LeaseStep)> {
         while self.next()? <= now {
             let (_, who) = self.times.pop_first()?;
             if let Some(step) = self.look(&who, now) {
@@ -127,35 +127,35 @@ impl Leases {
         None
     }
 
-    fn look(&mut self, who: &Who, now: Instant) -> Option<Step> {
+    fn look(&mut self, who: &Who, now: Instant) -> Option<LeaseStep> {
         let lease = self.leases.get(who)?;
         if now >= lease.asked + IDLE {
             self.forget_sent(who);
             self.leases.remove(who);
-            return Some(Step::Leave);
+            return Some(LeaseStep::Leave);
         }
         let is_last = match lease.stage {
-            Stage::Due => false,
-            Stage::Sent { is_last: false, .. } => true,
-            Stage::Sent { is_last: true, .. } => {
-                self.turn(who, Stage::Told, |lease| lease.asked + IDLE);
-                return Some(Step::GiveUp);
+            LeaseStage::Due => false,
+            LeaseStage::Sent { is_last: false, .. } => true,
+            LeaseStage::Sent { is_last: true, .. } => {
+                self.turn(who, LeaseStage::Told, |lease| lease.asked + IDLE);
+                return Some(LeaseStep::GiveUp);
             }
-            Stage::Told => {
-                self.turn(who, Stage::Told, |lease| lease.asked + IDLE);
+            LeaseStage::Told => {
+                self.turn(who, LeaseStage::Told, |lease| lease.asked + IDLE);
                 return None;
             }
         };
         let list = lease.list.clone();
         self.last_id += 1;
         let id = self.last_id;
-        self.turn(who, Stage::Sent { id, is_last }, |_| now + PATIENCE);
+        self.turn(who, LeaseStage::Sent { id, is_last }, |_| now + PATIENCE);
         self.sent.insert((who.address, id), who.service.clone());
-        Some(Step::Send { id, list })
+        Some(LeaseStep::Send { id, list })
     }
 
     /// Brings a lease to another stage. What it was sent before needs no acknowledgement any more.
-    fn turn(&mut self, who: &Who, stage: Stage, next: impl Fn(&Lease) -> Instant) {
+    fn turn(&mut self, who: &Who, stage: LeaseStage, next: impl Fn(&Lease) -> Instant) {
         self.forget_sent(who);
         let Some(lease) = self.leases.get_mut(who) else { return };
         self.times.remove(&(lease.next, who.clone()));
@@ -165,7 +165,7 @@ impl Leases {
     }
 
     fn forget_sent(&mut self, who: &Who) {
-        if let Some(Lease { stage: Stage::Sent { id, .. }, .. }) = self.leases.get(who) {
+        if let Some(Lease { stage: LeaseStage::Sent { id, .. }, .. }) = self.leases.get(who) {
             self.sent.remove(&(who.address, *id));
         }
     }
@@ -190,19 +190,19 @@ mod tests {
         }
 
         /// What is to be done at this time; of a datagram its number.
-        fn steps(&mut self, ms: u64) -> Vec<Result<u64, Step>> {
+        fn steps(&mut self, ms: u64) -> Vec<Result<u64, LeaseStep>> {
             let now = self.at(ms);
             let steps = std::iter::from_fn(|| self.leases.step(now));
             let told = |(_, step)| match step {
-                Step::Send { id, .. } => Ok(id),
-                Step::GiveUp | Step::Leave => Err(step),
+                LeaseStep::Send { id, .. } => Ok(id),
+                LeaseStep::GiveUp | LeaseStep::Leave => Err(step),
             };
             steps.map(told).collect()
         }
     }
 
-    fn all() -> List {
-        List { clusters: "".into(), form: Form::Udp }
+    fn all() -> LeasedList {
+        LeasedList { clusters: "".into(), form: InfoForm::Udp }
     }
 
     fn who(port: u16) -> Who {
@@ -224,9 +224,12 @@ mod tests {
         bench.leases.changed(&who(1), bench.at(16_000));
         assert_eq!(bench.steps(16_000), [Ok(id + 1)]);
         assert_eq!((bench.steps(25_999), bench.steps(26_000)), (vec![], vec![Ok(id + 2)]));
-        assert_eq!(bench.steps(36_000), [Err(Step::GiveUp)]);
+        assert_eq!(bench.steps(36_000), [Err(LeaseStep::GiveUp)]);
         assert!(!bench.leases.acknowledged(who(1).address, id + 2), "too late");
-        assert_eq!((bench.steps(44_999), bench.steps(45_000)), (vec![], vec![Err(Step::Leave)]));
+        assert_eq!(
+            (bench.steps(44_999), bench.steps(45_000)),
+            (vec![], vec![Err(LeaseStep::Leave)])
+        );
         assert_eq!((bench.leases.next(), bench.leases.sent.len()), (None, 0));
     }
 
@@ -237,7 +240,10 @@ mod tests {
         assert_eq!(bench.steps(500).len(), 1);
         assert!(bench.leases.acknowledged(who(1).address, bench.leases.last_id));
         assert!(bench.leases.ask(&who(1), all(), bench.at(29_000)));
-        assert_eq!((bench.steps(58_999), bench.steps(59_000)), (vec![], vec![Err(Step::Leave)]));
+        assert_eq!(
+            (bench.steps(58_999), bench.steps(59_000)),
+            (vec![], vec![Err(LeaseStep::Leave)])
+        );
         let many = (0..=u16::MAX).flat_map(|port| {
             [[127, 0, 0, 1], [127, 0, 0, 2]]
                 .map(|ip| Who { address: SocketAddr::from((ip, port)), ..who(1) })

@@ -11,21 +11,21 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Name, Owner, held_for};
+use super::{LockName, Owner, held_for};
 use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
 /// What an owner may do with a lock that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum LockKind {
     /// Take it again.
     Reentrant,
     /// Give it back.
     Single,
 }
 
-impl Kind {
+impl LockKind {
     /// By the reference's name.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Reentrant, Self::Single].into_iter().find(|kind| kind.as_str() == text)
@@ -39,19 +39,19 @@ impl Kind {
     }
 
     /// Where a lock of this kind is kept. No name has the letter between the two.
-    pub(crate) fn cell(self, name: &Name) -> CellKey {
+    pub(crate) fn cell(self, name: &LockName) -> CellKey {
         CellKey::new(Table::Lock, &format!("{}{SEPARATOR}{}", self.as_str(), name.0))
     }
 }
 
 /// Who holds a lock, and how often.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Held {
+struct Ownership {
     owner: Box<str>,
     count: u32,
 }
 
-impl Held {
+impl Ownership {
     fn kept_for(&self, time: Duration) -> Fate {
         // A text and a number: JSON has a form for them.
         held_for(serde_json::to_vec(self).map(Bytes::from).unwrap_or_default(), time)
@@ -59,7 +59,7 @@ impl Held {
 }
 
 /// One holding: what it is, which revision wrote it, and how much of its time is left.
-fn look(state: &State, cell: &CellKey, now: SteadyTime) -> Option<(Held, Revision, Duration)> {
+fn look(state: &State, cell: &CellKey, now: SteadyTime) -> Option<(Ownership, Revision, Duration)> {
     let held = state.cell(cell).filter(|held| held.is_alive(now))?;
     let left = held.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
     let read = serde_json::from_slice(&held.value).ok()?;
@@ -76,7 +76,7 @@ pub(crate) fn is_free(node: &Node, cell: &CellKey) -> bool {
 /// kind that is taken once.
 pub(crate) async fn acquire(
     node: &Node,
-    (name, kind): (&Allowed<Write, Name>, Kind),
+    (name, kind): (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     time: Duration,
     deadline: Instant,
@@ -87,7 +87,7 @@ pub(crate) async fn acquire(
     let taken = rewrite(node, Subject::Lock(name.0.clone()), deadline, |state| {
         let held = look(state, &cell, node.steady_time());
         let is_taken = std::mem::replace(&mut was_refused, true) && held.is_some();
-        let mine = held.filter(|(held, ..)| kind == Kind::Reentrant && held.owner == owner.0);
+        let mine = held.filter(|(held, ..)| kind == LockKind::Reentrant && held.owner == owner.0);
         let (count, expected, time) = match mine {
             // Who takes it again for a moment does not lose it for the rest of its time.
             Some((held, at, left)) => {
@@ -96,7 +96,7 @@ pub(crate) async fn acquire(
             None if is_taken => return Ok((Vec::new(), None)),
             None => (1, Expected::Absent, time),
         };
-        let fate = Held { owner: owner.0.clone(), count }.kept_for(time);
+        let fate = Ownership { owner: owner.0.clone(), count }.kept_for(time);
         Ok((vec![CellWrite { key: cell.clone(), expected, fate }], Some(count)))
     });
     match taken.await {
@@ -109,10 +109,10 @@ pub(crate) async fn acquire(
 /// Changes what an owner has; how often it has the lock after that. `None`: it does not have it.
 async fn change(
     node: &Node,
-    (name, kind): (&Allowed<Write, Name>, Kind),
+    (name, kind): (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     deadline: Instant,
-    change: impl Fn(Held, Duration) -> (u32, Fate),
+    change: impl Fn(Ownership, Duration) -> (u32, Fate),
 ) -> Result<Option<u32>, Failure> {
     let cell = kind.cell(name);
     let mine = |state: &State| {
@@ -134,7 +134,7 @@ async fn change(
 /// Holds a lock for so long from now. False: its owner does not have it.
 pub(crate) async fn renew(
     node: &Node,
-    lock: (&Allowed<Write, Name>, Kind),
+    lock: (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     time: Duration,
     deadline: Instant,
@@ -146,13 +146,13 @@ pub(crate) async fn renew(
 /// Gives a lock back once. `None`: its owner does not have it.
 pub(crate) async fn release(
     node: &Node,
-    lock: (&Allowed<Write, Name>, Kind),
+    lock: (&Allowed<Write, LockName>, LockKind),
     owner: &Owner,
     deadline: Instant,
 ) -> Result<Option<u32>, Failure> {
     change(node, lock, owner, deadline, |held, left| match held.count.saturating_sub(1) {
         0 => (0, Fate::Removed),
-        count => (count, Held { count, ..held }.kept_for(left.max(Duration::from_millis(1)))),
+        count => (count, Ownership { count, ..held }.kept_for(left.max(Duration::from_millis(1)))),
     })
     .await
 }

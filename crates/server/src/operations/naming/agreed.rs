@@ -13,7 +13,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::{Code, Unfit};
+use super::{NamingCode, NamingError};
 
 /// Whether instances are not to expire for want of beats, in metadata.
 const CLIENT_BEAT: &str = "enableClientBeat";
@@ -107,12 +107,12 @@ pub(crate) enum Selector {
 
 impl Selector {
     /// Reads the kind and the expression of one.
-    pub(crate) fn parse(kind: &str, expression: &str) -> Result<Self, Unfit> {
+    pub(crate) fn parse(kind: &str, expression: &str) -> Result<Self, NamingError> {
         match kind {
             "none" => Ok(Self::None),
             "label" if expression.split('&').all(is_term) => Ok(Self::Label(expression.to_owned())),
-            "label" => Err(Unfit::new(Code::Selector, "parse expression failed!")),
-            _ => Err(Unfit::new(Code::Selector, "not match any type of selector!")),
+            "label" => Err(NamingError::new(NamingCode::Selector, "parse expression failed!")),
+            _ => Err(NamingError::new(NamingCode::Selector, "not match any type of selector!")),
         }
     }
 }
@@ -130,7 +130,7 @@ fn is_term(text: &str) -> bool {
 
 /// What is said of a service.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(crate) struct Said {
+pub(crate) struct ServiceSettings {
     pub(crate) is_ephemeral: bool,
     /// 0 to 1: when no larger share of instances is healthy, all are given as healthy.
     pub(crate) protect_threshold: f32,
@@ -203,7 +203,7 @@ pub(crate) fn overlay_cell(service: &ServiceKey, ip: &str, port: u16, cluster: &
 }
 
 /// What is said of a service.
-pub(crate) fn said(state: &State, service: &ServiceKey) -> Option<Agreed<Said>> {
+pub(crate) fn said(state: &State, service: &ServiceKey) -> Option<Agreed<ServiceSettings>> {
     state.cell(&service_cell(service)).and_then(|cell| read(cell))
 }
 
@@ -261,7 +261,7 @@ pub(crate) struct Service {
     pub(crate) changed: u64,
     /// `lastRefTime`
     pub(crate) refreshed_ms: u64,
-    pub(crate) said: Option<Said>,
+    pub(crate) said: Option<ServiceSettings>,
     /// Operators' words included, by address.
     pub(crate) instances: Vec<Instance>,
     /// Instances are either all ephemeral or all persistent.
@@ -302,7 +302,7 @@ pub(crate) fn is_made_as(
     // One that ends by itself was said by nobody: see `instances::keep_known`.
     let cell = state.cell(&service_cell(service));
     let cell = cell.filter(|cell| cell.modified > since && cell.expires.is_none());
-    let said = cell.and_then(|cell| read::<Said>(cell));
+    let said = cell.and_then(|cell| read::<ServiceSettings>(cell));
     said.is_some_and(|said| said.value.is_ephemeral == is_ephemeral)
 }
 
@@ -354,8 +354,11 @@ mod tests {
     fn an_empty_service_keeps_its_kind_for_a_while() {
         let service = ServiceKey::new("public", "G", "s").unwrap();
         let mut state = State::default();
-        let command =
-            Command::WriteCells(vec![put(service_cell(&service), &Said::default(), None)]);
+        let command = Command::WriteCells(vec![put(
+            service_cell(&service),
+            &ServiceSettings::default(),
+            None,
+        )]);
         let made = Proposal { id: ProposalId::default(), time: Stamp::at(1000), command };
         state.apply(Revision(1), &made);
         let kinds =

@@ -21,7 +21,7 @@ pub(crate) struct Publisher {
 }
 
 /// What a client publishes of a service, and in whose set.
-type Published = (ClientId, SetId, ServiceKey, Box<[Instance]>);
+type Publication = (ClientId, SetId, ServiceKey, Box<[Instance]>);
 
 fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
     let client = format!("{}:{}#false", instance.ip, instance.port);
@@ -36,7 +36,7 @@ pub(crate) fn publishers(node: &Node, only: Option<&str>, is_waited: &IsWaited) 
 /// What the registry has, and what the cluster has agreed upon.
 fn joined(
     node: &Node,
-    published: Vec<Published>,
+    published: Vec<Publication>,
     only: Option<&str>,
     is_waited: &IsWaited,
 ) -> Vec<Publisher> {
@@ -75,7 +75,7 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
 
 /// How much is published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Counts {
+pub(crate) struct PublicationCounts {
     pub(crate) instances: usize,
     /// Of clients of this node.
     pub(crate) own_instances: usize,
@@ -90,7 +90,7 @@ pub(crate) struct Counts {
 }
 
 /// Counts what is published at all nodes.
-pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> Counts {
+pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> PublicationCounts {
     let me = node.naming().me();
     let published = node.naming().published(None);
     let own = published.iter().filter(|(_, set, ..)| *set == me);
@@ -100,7 +100,7 @@ pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> Counts {
     let clients: BTreeSet<&str> = all.iter().map(|it| it.client.as_str()).collect();
     let ends = |end| clients.iter().filter(|client| client.ends_with(end)).count();
     let (addresses, persistent) = (ends("#true"), ends("#false"));
-    Counts {
+    PublicationCounts {
         instances: all.iter().map(|it| it.instances.len()).sum(),
         own_instances: own.iter().map(|(_, count)| count).sum(),
         connections: clients.len() - addresses - persistent,

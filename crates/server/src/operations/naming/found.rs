@@ -8,7 +8,7 @@ use quorate_raft::node::Node;
 use super::agreed::{self, Service};
 use super::services;
 use crate::access::{Allowed, Caller, Read};
-use crate::operations::Part;
+use crate::operations::ListPart;
 use crate::operations::waited::IsWaited;
 
 /// What is wanted of a list of services.
@@ -28,7 +28,7 @@ pub(crate) struct ServiceFilter {
 
 /// A service with how many instances it has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct ServiceSummary {
     pub(crate) key: ServiceKey,
     pub(crate) clusters: usize,
     pub(crate) instances: usize,
@@ -40,10 +40,10 @@ pub(crate) struct Row {
     pub(crate) may_write: bool,
 }
 
-fn row(caller: &Caller, service: &Service) -> Row {
+fn row(caller: &Caller, service: &Service) -> ServiceSummary {
     let all = &service.instances;
     let count = |is: fn(&&Instance) -> bool| all.iter().filter(is).count();
-    Row {
+    ServiceSummary {
         key: service.key.clone(),
         clusters: service.clusters().len(),
         instances: all.len(),
@@ -67,23 +67,23 @@ pub(crate) fn find(
     caller: &Caller,
     wanted: &ServiceFilter,
     is_waited: &IsWaited,
-) -> Part<Row> {
+) -> ListPart<ServiceSummary> {
     let ServiceFilter { within, name, address, is_by_health, skip, most } = wanted;
     let mut keys = services::all(node, caller, within.as_deref(), is_waited);
     let has = |text: &str| text.to_lowercase().contains(name);
     keys.retain(|key| name.is_empty() || has(key.name()) || has(key.group()));
     let look = |key: &ServiceKey| agreed::look(node, key);
     if address.is_empty() && !is_by_health {
-        return Part::of(keys, *skip, *most).map(|key| row(caller, &look(&key)));
+        return ListPart::of(keys, *skip, *most).map(|key| row(caller, &look(&key)));
     }
     let found = is_waited.during(&keys).map(|key| look(key));
     let found =
         found.filter(|it| address.is_empty() || it.instances.iter().any(|it| is_at(it, address)));
-    let mut rows: Vec<Row> = found.map(|service| row(caller, &service)).collect();
+    let mut rows: Vec<ServiceSummary> = found.map(|service| row(caller, &service)).collect();
     if *is_by_health {
         rows.sort_by_key(|row| row.healthy == row.instances);
     }
-    Part::of(rows, *skip, *most)
+    ListPart::of(rows, *skip, *most)
 }
 
 /// A part of the instances of a service, the unhealthy first: of one cluster or of all, at addresses that
@@ -93,10 +93,10 @@ pub(crate) fn instances(
     key: &Allowed<Read, ServiceKey>,
     (cluster, address): (Option<&str>, &str),
     (skip, most): (usize, usize),
-) -> Option<(Part<Instance>, bool)> {
+) -> Option<(ListPart<Instance>, bool)> {
     let service = Some(agreed::look(node, key)).filter(|service| service.exists)?;
     let mut all = service.instances;
     all.retain(|it| cluster.is_none_or(|name| name == it.cluster()) && is_at(it, address));
     all.sort_by_cached_key(|it| (it.healthy, it.place()));
-    Some((Part::of(all, skip, most), service.is_ephemeral))
+    Some((ListPart::of(all, skip, most), service.is_ephemeral))
 }

@@ -11,16 +11,16 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::agreed::{self, Agreed, Overlay, Service, look};
-use super::{Code, Unfit, write_cells};
+use super::{NamingCode, NamingError, write_cells};
 use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
 /// The rules for an instance that is registered by itself.
-pub(crate) fn check(instance: &Instance) -> Result<(), Unfit> {
+pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     if !(0.0..=10_000.0).contains(&instance.weight) {
         let text = "instance format invalid: The weights range from 0.0 to 10000.0";
-        return Err(Unfit::new(Code::Weight, text));
+        return Err(NamingError::new(NamingCode::Weight, text));
     }
     let interval = instance.metadata.millis("preserved.heart.beat.interval").unwrap_or(5000);
     let interval = Duration::from_millis(interval);
@@ -28,14 +28,14 @@ pub(crate) fn check(instance: &Instance) -> Result<(), Unfit> {
     if metadata.beat_timeout() < interval || metadata.delete_timeout() < interval {
         let text = "Instance 'heart beat interval' must less than 'heart beat timeout' and 'ip \
                     delete timeout'.";
-        return Err(Unfit::new(Code::Instance, text));
+        return Err(NamingError::new(NamingCode::Instance, text));
     }
     let cluster = instance.cluster();
     if !cluster.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
         let text = format!(
             "Instance 'clusterName' should be characters with only 0-9a-zA-Z-. (current: {cluster})"
         );
-        return Err(Unfit::new(Code::Instance, text));
+        return Err(NamingError::new(NamingCode::Instance, text));
     }
     Ok(())
 }
@@ -48,7 +48,12 @@ const EMPTY_KNOWN_MS: u64 = 60_000;
 const SOON: Duration = Duration::from_secs(1);
 
 /// Instances of a service are all of one kind: ephemeral or persistent.
-fn check_kind(node: &Node, key: &ServiceKey, is_ephemeral: bool, verb: &str) -> Result<(), Unfit> {
+fn check_kind(
+    node: &Node,
+    key: &ServiceKey,
+    is_ephemeral: bool,
+    verb: &str,
+) -> Result<(), NamingError> {
     let has_others = if is_ephemeral {
         node.store().look(|state| state.has_cells() && agreed::has_instances(state, key))
     } else {
@@ -57,13 +62,13 @@ fn check_kind(node: &Node, key: &ServiceKey, is_ephemeral: bool, verb: &str) -> 
     if has_others { Err(wrong_kind(key, is_ephemeral, verb)) } else { Ok(()) }
 }
 
-fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> Unfit {
+fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
     let (held, wanted) =
         if is_ephemeral { ("persistent", "ephemeral") } else { ("ephemeral", "persistent") };
     let service = key.grouped();
     let text =
         format!("Current service {service} is {held} service, can't {verb} {wanted} instance.");
-    Unfit::thrown(&text)
+    NamingError::thrown(&text)
 }
 
 /// Whether the first instance of a service is of the kind that somebody has just made it with.
@@ -71,7 +76,7 @@ pub(crate) fn check_made_kind(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     is_ephemeral: bool,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     let since = SteadyTime(node.steady_time().0.saturating_sub(KIND_KEPT_MS));
     let is_other = node
         .store()
@@ -86,7 +91,7 @@ pub(crate) fn register(
     key: &Allowed<Write, ServiceKey>,
     client: &ClientId,
     instances: Box<[Instance]>,
-) -> Result<bool, Unfit> {
+) -> Result<bool, NamingError> {
     let is_one = client.sends_beats() || instances.len() == 1;
     let verb = if is_one { "register" } else { "batch register" };
     check_kind(node, key, true, verb)?;
@@ -111,7 +116,7 @@ pub(crate) async fn take_back(
     place: &Place,
     is_ephemeral: bool,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     if (!is_ephemeral || is_persistent(node, key, place))
         && deregister_persistent(node, key, place, deadline).await?
     {
@@ -153,7 +158,7 @@ pub(crate) async fn take_back_persistent(
     key: &Allowed<Write, ServiceKey>,
     place: &Place,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     // It may have been registered at another node just now. Without a majority nobody knows, and what was
     // named is taken back.
     let is_there = is_persistent(node, key, place)
@@ -248,7 +253,7 @@ pub(crate) async fn register_persistent(
     key: &Allowed<Write, ServiceKey>,
     instance: &Instance,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
     let cell = agreed::instance_cell(key, &instance.ip, instance.port);
     let write = CellWrite { expected: Expected::Any, ..agreed::put(cell, instance, None) };
@@ -262,7 +267,7 @@ pub(crate) async fn deregister_persistent(
     key: &Allowed<Write, ServiceKey>,
     place: &Place,
     deadline: Instant,
-) -> Result<bool, Unfit> {
+) -> Result<bool, NamingError> {
     if !is_persistent(node, key, place) {
         // It may have been registered at another node just now.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
@@ -290,7 +295,7 @@ async fn keep_known(node: &Node, key: &ServiceKey, deadline: Instant) {
     if said.is_some() || !instances.is_empty() {
         return;
     }
-    let value = agreed::Said::default();
+    let value = agreed::ServiceSettings::default();
     let mut write = agreed::put(agreed::service_cell(key), &value, None);
     if let Fate::Put { lifetime_ms, .. } = &mut write.fate {
         *lifetime_ms = Some(EMPTY_KNOWN_MS);
@@ -302,7 +307,7 @@ async fn keep_known(node: &Node, key: &ServiceKey, deadline: Instant) {
 
 /// What a beat says of its instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct BeatOutcome {
     /// Whether it is registered: else the client must register it.
     pub(crate) is_known: bool,
     /// When the next one is wanted.
@@ -316,7 +321,7 @@ pub(crate) fn beat(
     (ip, port): (&str, u16),
     unless_known: Option<Instance>,
     default_interval_ms: u64,
-) -> Result<Heard, Unfit> {
+) -> Result<BeatOutcome, NamingError> {
     let client = ClientId::of_address(ip, port);
     let mut heard = node.naming().beat(key, &client, Instant::now());
     if heard == Beat::Unknown
@@ -326,9 +331,9 @@ pub(crate) fn beat(
         heard = node.naming().beat(key, &client, Instant::now());
     }
     let Beat::Taken(interval) = heard else {
-        return Ok(Heard { is_known: false, interval_ms: default_interval_ms });
+        return Ok(BeatOutcome { is_known: false, interval_ms: default_interval_ms });
     };
-    Ok(Heard { is_known: true, interval_ms: interval.unwrap_or(default_interval_ms) })
+    Ok(BeatOutcome { is_known: true, interval_ms: interval.unwrap_or(default_interval_ms) })
 }
 
 /// One instance of a service.
@@ -336,7 +341,7 @@ pub(crate) fn find<A>(
     node: &Node,
     key: &Allowed<A, ServiceKey>,
     (ip, port, cluster): (&str, u16, &str),
-) -> Result<(Service, Instance), Unfit> {
+) -> Result<(Service, Instance), NamingError> {
     let service = look(node, key);
     let is_it = |it: &&Instance| &*it.ip == ip && it.port == port && it.cluster() == cluster;
     match service.instances.iter().find(is_it).cloned() {
@@ -344,9 +349,9 @@ pub(crate) fn find<A>(
         None if service.instances.is_empty() => {
             let service = key.grouped();
             let text = format!("no ips found for cluster {cluster} in service {service}");
-            Err(Unfit::not_found(Code::NotFound, text))
+            Err(NamingError::not_found(NamingCode::NotFound, text))
         }
-        None => Err(Unfit::not_found(Code::NotFound, "no matched ip found!")),
+        None => Err(NamingError::not_found(NamingCode::NotFound, "no matched ip found!")),
     }
 }
 
@@ -358,7 +363,7 @@ pub(crate) async fn overlay(
     (ip, port, cluster): (&str, u16, &str),
     (unsaid, deadline): (&Overlay, Instant),
     change: impl Fn(Overlay) -> Overlay,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     let cell = agreed::overlay_cell(key, ip, port, cluster);
     let subject = Subject::Service(ServiceKey::clone(key));
     let changed = rewrite(node, subject, deadline, |state| {
@@ -378,14 +383,14 @@ pub(crate) async fn update(
     instance: &Instance,
     is_ephemeral: bool,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     if !look(node, key).exists {
         let (namespace, group, name) = (key.namespace(), key.group(), key.name());
         let text = format!(
             "service not found, namespace: {namespace}, service: Service{{namespace='{namespace}', \
              group='{group}', name='{name}', ephemeral={is_ephemeral}, revision=0}}"
         );
-        return Err(Unfit::new(Code::Instance, text));
+        return Err(NamingError::new(NamingCode::Instance, text));
     }
     let Instance { ip, port, enabled, weight, metadata, .. } = instance;
     let place = (&**ip, *port, instance.cluster());
@@ -422,7 +427,7 @@ pub(crate) async fn forget(
 
 /// How the metadata of several instances is changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Edit {
+pub(crate) enum MetadataEdit {
     /// Texts are added, or take the place of others.
     Put,
     /// Texts of these names go, if operators had put them.
@@ -436,61 +441,22 @@ pub(crate) async fn edit_metadata(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     named: &[Place],
-    (edit, metadata): (Edit, &Metadata),
+    (edit, metadata): (MetadataEdit, &Metadata),
     unsaid: fn(&Instance) -> Overlay,
     deadline: Instant,
-) -> Result<(Vec<Place>, bool), Unfit> {
+) -> Result<(Vec<Place>, bool), NamingError> {
     let service = look(node, key);
     let all = service.instances.iter().map(|it| (it.place(), unsaid(it)));
     let wanted: Vec<_> = all.filter(|it| named.is_empty() || named.contains(&it.0)).collect();
     for (Place { ip, port, cluster }, unsaid) in &wanted {
         let change = |before: Overlay| Overlay {
             metadata: match edit {
-                Edit::Put => before.metadata.with(metadata),
-                Edit::Take => before.metadata.without(metadata),
+                MetadataEdit::Put => before.metadata.with(metadata),
+                MetadataEdit::Take => before.metadata.without(metadata),
             },
             ..before
         };
         overlay(node, key, (ip, *port, cluster), (unsaid, deadline), change).await?;
     }
     Ok((wanted.into_iter().map(|(place, _)| place).collect(), service.is_ephemeral))
-}
-
-/// Says how a persistent instance is, where nobody checks it.
-pub(crate) async fn set_health(
-    node: &Node,
-    key: &Allowed<Write, ServiceKey>,
-    (ip, port, cluster): (&str, u16, &str),
-    is_healthy: bool,
-    deadline: Instant,
-) -> Result<(), Unfit> {
-    let state = node.store().freeze();
-    let said = agreed::said(&state, key);
-    let checker = said.and_then(|said| Some(said.value.clusters.get(cluster)?.checker.clone()));
-    if checker != Some(agreed::Checker::None) {
-        let service = key.grouped();
-        let text = format!("health check is still working, service: {service}, cluster: {cluster}");
-        return Err(Unfit::new(Code::Server, text));
-    }
-    write_health(node, key, (ip, port), is_healthy, deadline).await
-}
-
-/// Writes how a persistent instance is, if it is there and is not so already.
-pub(crate) async fn write_health(
-    node: &Node,
-    key: &ServiceKey,
-    (ip, port): (&str, u16),
-    is_healthy: bool,
-    deadline: Instant,
-) -> Result<(), Unfit> {
-    let cell = agreed::instance_cell(key, ip, port);
-    let written = rewrite(node, Subject::Service(key.clone()), deadline, |state| {
-        let held = agreed::instance(state, &cell).filter(|held| held.value.healthy != is_healthy);
-        let write = held.map(|Agreed { value, at }| {
-            let next = Instance { healthy: is_healthy, ..value };
-            agreed::put(cell.clone(), &next, Some(at))
-        });
-        Ok((write.into_iter().collect(), ()))
-    });
-    written.await.map(drop)
 }

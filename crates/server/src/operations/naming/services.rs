@@ -8,8 +8,8 @@ use quorate_core::naming::{Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::agreed::{self, Agreed, Cluster, Said, Selector, Service};
-use super::{Code, Unfit, write_cells};
+use super::agreed::{self, Agreed, Cluster, Selector, Service, ServiceSettings};
+use super::{NamingCode, NamingError, write_cells};
 use crate::access::{Allowed, Caller, Read, Write};
 use crate::ask::{Question, ask_all};
 use crate::failure::{Failure, Subject};
@@ -23,17 +23,17 @@ const TOLD_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) async fn create(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
-    said: Said,
+    said: ServiceSettings,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     let exists = || {
         let text = format!("specified service {} already exists!", key.grouped());
-        Unfit::new(Code::ServiceExists, text)
+        NamingError::new(NamingCode::ServiceExists, text)
     };
     if is_there(node, key) {
         return Err(exists());
     }
-    let said = Said { protect_threshold: finite(said.protect_threshold), ..said };
+    let said = ServiceSettings { protect_threshold: finite(said.protect_threshold), ..said };
     let write = agreed::put(agreed::service_cell(key), &said, None);
     match write_cells(node, key, vec![write], deadline).await {
         Ok(_) => Ok(()),
@@ -47,8 +47,8 @@ fn finite(threshold: f32) -> f32 {
     if threshold.is_finite() { threshold } else { 0.0 }
 }
 
-fn absent(key: &ServiceKey) -> Unfit {
-    Unfit::new(Code::NoService, format!("service {} not found!", key.grouped()))
+fn absent(key: &ServiceKey) -> NamingError {
+    NamingError::new(NamingCode::NoService, format!("service {} not found!", key.grouped()))
 }
 
 /// Changes what is said of a service that is known.
@@ -56,14 +56,14 @@ async fn change(
     node: &Node,
     key: &ServiceKey,
     deadline: Instant,
-    change: impl Fn(Said) -> Said,
-) -> Result<(), Unfit> {
+    change: impl Fn(ServiceSettings) -> ServiceSettings,
+) -> Result<(), NamingError> {
     let changed = rewrite(node, Subject::Service(key.clone()), deadline, |state| {
         // Of the kind that its instances are of, if it has any.
         let is_ephemeral = agreed::look(node, key).is_ephemeral;
         let (before, at) = match agreed::said(state, key) {
-            Some(Agreed { value, at }) => (Said { is_ephemeral, ..value }, Some(at)),
-            None => (Said { is_ephemeral, ..Said::default() }, None),
+            Some(Agreed { value, at }) => (ServiceSettings { is_ephemeral, ..value }, Some(at)),
+            None => (ServiceSettings { is_ephemeral, ..ServiceSettings::default() }, None),
         };
         Ok((vec![agreed::put(agreed::service_cell(key), &change(before), at)], ()))
     });
@@ -76,11 +76,11 @@ pub(crate) async fn update(
     key: &Allowed<Write, ServiceKey>,
     (threshold, selector, metadata): (f32, Selector, Metadata),
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     if !agreed::look(node, key).exists {
         return Err(absent(key));
     }
-    change(node, key, deadline, |before| Said {
+    change(node, key, deadline, |before| ServiceSettings {
         protect_threshold: finite(threshold),
         selector: selector.clone(),
         metadata: metadata.clone(),
@@ -96,11 +96,11 @@ pub(crate) async fn set_cluster(
     name: &str,
     cluster: Cluster,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     if !agreed::look(node, key).exists {
         let (group, service) = (key.group(), key.name());
         let text = format!("service not found groupName: {group},serviceName: {service}");
-        return Err(Unfit::new(Code::Server, text));
+        return Err(NamingError::new(NamingCode::Server, text));
     }
     change(node, key, deadline, |mut before| {
         before.clusters.insert(name.to_owned(), cluster.clone());
@@ -114,7 +114,7 @@ pub(crate) async fn remove(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     let service = agreed::look(node, key);
     if !service.exists {
         return Err(absent(key));
@@ -124,7 +124,7 @@ pub(crate) async fn remove(
             "Service {} is not empty, can't be delete. Please unregister instance first",
             key.grouped()
         );
-        return Err(Unfit::new(Code::ServiceInUse, text));
+        return Err(NamingError::new(NamingCode::ServiceInUse, text));
     }
     let state = node.store().freeze();
     let prefix = format!("{}{SEPARATOR}", key.as_str());
@@ -144,14 +144,14 @@ pub(crate) fn look(node: &Node, key: &Allowed<Read, ServiceKey>) -> Service {
 }
 
 /// A service that must be there.
-pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Service, Unfit> {
+pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Service, NamingError> {
     let service = agreed::look(node, key);
     if service.exists {
         return Ok(service);
     }
     let (namespace, service) = (key.namespace(), key.grouped());
     let text = format!("service not found, namespace: {namespace}, serviceName: {service}");
-    Err(Unfit::new(Code::NoService, text))
+    Err(NamingError::new(NamingCode::NoService, text))
 }
 
 /// Whether it has instances, or something is said of it.
@@ -174,8 +174,8 @@ pub(crate) fn exists<A>(node: &Node, key: &Allowed<A, ServiceKey>) -> bool {
 }
 
 /// What the catalog says of a service that nobody knows.
-pub(crate) fn not_in_catalog(key: &ServiceKey) -> Unfit {
-    Unfit::not_found(Code::Server, format!("service {} is not found!", key.grouped()))
+pub(crate) fn not_in_catalog(key: &ServiceKey) -> NamingError {
+    NamingError::not_found(NamingCode::Server, format!("service {} is not found!", key.grouped()))
 }
 
 /// A service with the instances of one cluster, or of all. Both must be there.
@@ -183,7 +183,7 @@ pub(crate) fn of_cluster(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
     cluster: Option<&str>,
-) -> Result<Service, Unfit> {
+) -> Result<Service, NamingError> {
     let mut service = agreed::look(node, key);
     if !service.exists {
         return Err(not_in_catalog(key));
@@ -191,7 +191,10 @@ pub(crate) fn of_cluster(
     if let Some(cluster) = cluster {
         service.instances.retain(|it| it.cluster() == cluster);
         if service.instances.is_empty() {
-            return Err(Unfit::not_found(Code::Server, format!("cluster {cluster} is not found!")));
+            return Err(NamingError::not_found(
+                NamingCode::Server,
+                format!("cluster {cluster} is not found!"),
+            ));
         }
     }
     Ok(service)

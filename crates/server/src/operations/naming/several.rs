@@ -6,14 +6,14 @@ use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
 use super::agreed::{self, Agreed, Overlay};
-use super::{Code, Unfit};
+use super::{NamingCode, NamingError};
 use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
 /// What is said anew; what is not stays.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Change {
+pub(crate) struct InstanceUpdate {
     pub(crate) weight: Option<f64>,
     pub(crate) enabled: Option<bool>,
     /// Put over what the instances say of themselves.
@@ -22,7 +22,7 @@ pub(crate) struct Change {
     pub(crate) taken: Metadata,
 }
 
-impl Change {
+impl InstanceUpdate {
     fn of(&self, before: &Overlay) -> Overlay {
         Overlay {
             enabled: self.enabled.unwrap_or(before.enabled),
@@ -33,13 +33,13 @@ impl Change {
 }
 
 /// The instances at these places.
-fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>, Unfit> {
+fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>, NamingError> {
     let held = agreed::look(node, key).instances;
     let find = |place: &Place| {
         let found = held.iter().find(|it| it.place() == *place).cloned();
         let Place { ip, port, cluster } = place;
         let absent = || format!("there is no instance {ip}:{port} in the cluster {cluster}");
-        found.ok_or_else(|| Unfit::not_found(Code::NoInstance, absent()))
+        found.ok_or_else(|| NamingError::not_found(NamingCode::NoInstance, absent()))
     };
     places.iter().map(find).collect()
 }
@@ -49,9 +49,9 @@ pub(crate) async fn change(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     places: &[Place],
-    change: &Change,
+    change: &InstanceUpdate,
     deadline: Moment,
-) -> Result<Revision, Unfit> {
+) -> Result<Revision, NamingError> {
     if find(node, key, places).is_err() {
         // They may have been registered at another node just now.
         node.catch_up_with_instances().await;
@@ -84,8 +84,8 @@ mod tests {
         let metadata = |texts: &[(&str, &str)]| texts.iter().copied().collect::<Metadata>();
         let before =
             Overlay { enabled: false, weight: 5.0, metadata: metadata(&[("a", "1"), ("b", "2")]) };
-        assert_eq!(Change::default().of(&before), before);
-        let change = Change {
+        assert_eq!(InstanceUpdate::default().of(&before), before);
+        let change = InstanceUpdate {
             weight: Some(0.5),
             enabled: None,
             put: metadata(&[("a", "3")]),

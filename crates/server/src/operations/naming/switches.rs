@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::super::rewrite::rewrite;
-use super::{Unfit, agreed};
+use super::{NamingError, agreed};
 use crate::failure::Subject;
 
 /// Bounds of the time between two checks of an instance, in milliseconds, and how much of the last
@@ -124,14 +124,14 @@ pub(crate) async fn set(
     entry: &str,
     value: &str,
     deadline: Instant,
-) -> Result<(), Unfit> {
+) -> Result<(), NamingError> {
     let set = rewrite(node, Subject::Switches, deadline, |state| {
         let before = read_in(state);
         let mut after = before.clone();
         after.set(entry, value)?;
         let held = state.cell(&CELL).map(|cell| cell.modify_revision);
         let write = (after != before).then(|| agreed::put(CELL.clone(), &after, held));
-        Ok::<_, Unfit>((write.into_iter().collect(), ()))
+        Ok::<_, NamingError>((write.into_iter().collect(), ()))
     });
     set.await.map(drop)
 }

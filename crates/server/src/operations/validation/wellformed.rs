@@ -26,7 +26,7 @@ pub(super) fn can_check(kind: ContentType) -> bool {
 
 /// What is wrong with a content, and where.
 #[derive(Debug)]
-pub(super) struct Fault {
+pub(super) struct ContentFault {
     pub(super) text: String,
     /// The place in the words of the parser, which may count otherwise; a part of the text.
     pub(super) said: String,
@@ -34,7 +34,7 @@ pub(super) struct Fault {
     pub(super) place: (usize, usize),
 }
 
-impl Fault {
+impl ContentFault {
     fn new(text: impl Into<String>, of: &str, byte: usize) -> Self {
         Self { text: text.into(), said: String::new(), place: place(of, byte) }
     }
@@ -49,8 +49,8 @@ impl Fault {
     }
 }
 
-impl From<Fault> for String {
-    fn from(fault: Fault) -> Self {
+impl From<ContentFault> for String {
+    fn from(fault: ContentFault) -> Self {
         fault.text
     }
 }
@@ -59,27 +59,27 @@ impl From<Fault> for String {
 ///
 /// # Errors
 /// What is wrong.
-pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), Fault> {
+pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentFault> {
     let text = std::str::from_utf8(content).map_err(|error| {
         let head = content.get(..error.valid_up_to()).unwrap_or_default();
         let head = String::from_utf8_lossy(head);
-        Fault::new(error.to_string(), &head, head.len())
+        ContentFault::new(error.to_string(), &head, head.len())
     })?;
     read(kind, text).map_err(|fault| match text.strip_prefix(MARK) {
         // Its reader finds it wrong in words that nobody understands who does not see it.
         Some(rest) if read(kind, rest).is_ok() => {
             let name = kind.as_str().to_uppercase();
-            Fault::new(format!("no {name}: it begins with a byte order mark"), text, 0)
+            ContentFault::new(format!("no {name}: it begins with a byte order mark"), text, 0)
         }
         _ => fault,
     })
 }
 
-fn read(kind: ContentType, text: &str) -> Result<(), Fault> {
+fn read(kind: ContentType, text: &str) -> Result<(), ContentFault> {
     match kind.as_str() {
         "json" => serde_json::from_str::<IgnoredAny>(text)
             .map(drop)
-            .map_err(|error| Fault::of_json(&error, text)),
+            .map_err(|error| ContentFault::of_json(&error, text)),
         "yaml" => yaml::<IgnoredAny>(text).map(drop),
         "toml" => toml(text).map(drop),
         "xml" => xml(text),
@@ -100,7 +100,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
     match kind.as_str() {
         "json" => serde_json::from_str(text)
             .map(|value| vec![value])
-            .map_err(|error| Fault::of_json(&error, text).into()),
+            .map_err(|error| ContentFault::of_json(&error, text).into()),
         "yaml" => {
             let mut documents = yaml(text)?;
             // The reader leaves out what is empty.
@@ -119,7 +119,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
     }
 }
 
-fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Fault> {
+fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
     // A content is bounded itself; how often aliases repeat what they stand for is bounded still.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
@@ -138,17 +138,20 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Fault> {
         // The other formatter tells programmers which options to set.
         let told = error.without_snippet().render_with_formatter(&UserMessageFormatter);
         let why = format!("no YAML: {told}");
-        Fault { said: said.unwrap_or_default(), ..Fault::new(why, text, at.unwrap_or_default()) }
+        ContentFault {
+            said: said.unwrap_or_default(),
+            ..ContentFault::new(why, text, at.unwrap_or_default())
+        }
     })
 }
 
-fn toml(text: &str) -> Result<toml::Table, Fault> {
+fn toml(text: &str) -> Result<toml::Table, ContentFault> {
     if let Some(at) = deep_toml(text) {
-        return Err(Fault::new(format!("TOML nested more than {DEPTH} deep"), text, at));
+        return Err(ContentFault::new(format!("TOML nested more than {DEPTH} deep"), text, at));
     }
     text.parse().map_err(|error: toml::de::Error| {
         let at = error.span().map_or(text.len(), |span| span.start);
-        Fault::new(format!("no TOML: {}", error.message()), text, at)
+        ContentFault::new(format!("no TOML: {}", error.message()), text, at)
     })
 }
 
@@ -190,16 +193,16 @@ fn deep_toml(text: &str) -> Option<usize> {
 
 /// What takes a parser long is refused: entities of the document's own, very many attributes of one
 /// element, very many namespaces over very many elements, elements very deep in each other.
-fn xml(text: &str) -> Result<(), Fault> {
+fn xml(text: &str) -> Result<(), ContentFault> {
     const ATTRIBUTES: usize = 1000;
     const NAMESPACES: usize = 100_000_000;
     if let Some(at) = text.find("<!ENTITY") {
         let why = "XML with entities of its own is not checked, and not taken";
-        return Err(Fault::new(why, text, at));
+        return Err(ContentFault::new(why, text, at));
     }
     let namespaces = text.matches("xmlns").count();
     if namespaces.saturating_mul(text.matches('<').count()) > NAMESPACES {
-        return Err(Fault::new("XML with too many namespaces for its elements", text, 0));
+        return Err(ContentFault::new("XML with too many namespaces for its elements", text, 0));
     }
     let mut config = ParserConfig::new();
     config.allow_multiple_root_elements = false;
@@ -211,7 +214,7 @@ fn xml(text: &str) -> Result<(), Fault> {
     let mut depth = 0;
     let fault = |why: String, at: TextPosition| {
         let number = |number| usize::try_from(number).unwrap_or(usize::MAX);
-        Fault::new(why, text, byte(text, number(at.row()), number(at.column())))
+        ContentFault::new(why, text, byte(text, number(at.row()), number(at.column())))
     };
     loop {
         match reader.next() {
@@ -225,14 +228,14 @@ fn xml(text: &str) -> Result<(), Fault> {
             Ok(_) => {}
             Err(error) => {
                 let (at, said) = (error.position(), format!("{} ", error.position()));
-                return Err(Fault { said, ..fault(format!("no XML: {error}"), at) });
+                return Err(ContentFault { said, ..fault(format!("no XML: {error}"), at) });
             }
         }
     }
 }
 
 /// Of these everything is well-formed but a Unicode escape without its four digits.
-fn properties(text: &str) -> Result<(), Fault> {
+fn properties(text: &str) -> Result<(), ContentFault> {
     let mut start = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         start += line.len();
@@ -246,7 +249,7 @@ fn properties(text: &str) -> Result<(), Fault> {
             let is_unicode = after.next() == Some('u');
             if is_unicode && after.by_ref().take(4).filter(char::is_ascii_hexdigit).count() < 4 {
                 let why = format!("no properties: malformed \\uxxxx in line {number}");
-                return Err(Fault::new(why, text, start - escaped.len() - 1));
+                return Err(ContentFault::new(why, text, start - escaped.len() - 1));
             }
         }
     }

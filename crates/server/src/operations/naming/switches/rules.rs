@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use super::super::{Code, Unfit};
+use super::super::{NamingCode, NamingError};
 use super::{Pace, Switches};
 
 type Fits<T> = Result<T, String>;
@@ -65,7 +65,7 @@ fn limited_urls(text: &str) -> Fits<Map<String, Value>> {
 
 impl Switches {
     /// Changes one. An entry that nobody knows changes nothing.
-    pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), Unfit> {
+    pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), NamingError> {
         let done = match entry {
             "pushVersion" => self.set_push_version(value),
             "limitedUrlMap" if value.is_empty() => Ok(()),
@@ -79,7 +79,7 @@ impl Switches {
                 }
             }),
         };
-        done.map_err(|text| Unfit::new(Code::Server, text))
+        done.map_err(|text| NamingError::new(NamingCode::Server, text))
     }
 
     /// Those that are numbers; false when it is none of them.

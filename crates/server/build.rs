@@ -15,7 +15,8 @@ const CONSOLE: [&str; 6] =
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=../../proto");
     let files = protox::compile(["nacos.proto"], ["../../proto"])?;
-    prost_build::Config::new().bytes(["."]).compile_fds(files)?;
+    // A request has few headers: comparing their names costs less than hashing them.
+    prost_build::Config::new().bytes(["."]).btree_map(["."]).compile_fds(files)?;
     println!("cargo::rerun-if-changed=allocator.c");
     // Nothing names what is in it, and it is needed all the same.
     cc::Build::new().file("allocator.c").link_lib_modifier("+whole-archive").compile("allocator");

@@ -121,3 +121,32 @@ async fn refusals_outlive_a_restart_and_are_of_their_client() {
     })
     .await;
 }
+
+/// As behind a proxy. Each caller asks twice: the second request meets what the connection has kept.
+#[tokio::test]
+async fn callers_that_share_a_connection_have_their_own_rights() {
+    let guarded = Guarded::start(1).await;
+    let cluster = &guarded.cluster;
+    let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
+    let http = Client::new(cluster.client(0).address());
+    let mut check = async |token: &str, may: bool| {
+        let query = json!({"tenant": "dev", "group": "g", "dataId": "absent"});
+        let path = "/nacos/v1/cs/configs?tenant=dev&group=g&dataId=absent";
+        for _ in 0..2 {
+            let status = http.get_with(path, &[("accessToken", token)]).await.unwrap().status;
+            let told = grpc.ask_as(token, "ConfigQueryRequest", &query).await.unwrap();
+            let want = if may { (404, Some(300)) } else { (403, Some(403)) };
+            assert_eq!((status, told.body["errorCode"].as_u64()), want, "{token}");
+        }
+    };
+    let dev = guarded.token("dev");
+    for other in [guarded.token("one"), &dev.replacen('e', "f", 1), ""] {
+        check(dev, true).await;
+        check(other, false).await;
+    }
+    for (verb, may) in [("unbind", false), ("bind", true), ("unbind", false)] {
+        check(dev, !may).await;
+        run(cluster, &["role", verb, "developer", "dev"]).await;
+        check(dev, may).await;
+    }
+}

@@ -10,6 +10,7 @@ mod credential;
 mod directory;
 pub(crate) mod issuers;
 mod known;
+mod last;
 mod login;
 mod passwords;
 mod proof;
@@ -39,6 +40,7 @@ pub(crate) use self::caller::{Caller, Denied, LONGEST_WRITER, Need, Origin, Sess
 pub(crate) use self::directory::DirectorySettings;
 pub(crate) use self::issuers::browser::{ClientSecrets, IssuerLogin, NoLogin, Returned};
 pub(crate) use self::issuers::refresh::{Later, Silences};
+pub(crate) use self::last::LastCaller;
 pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::passwords::{Busy, LONGEST_BYTES, is_hash};
 pub(crate) use self::proof::{Allowed, Doing, Read, Resource, Write};
@@ -286,9 +288,12 @@ impl Access {
     }
 
     /// Whether a token is the key in the data directory.
+    #[inline]
     pub(crate) fn is_operator(&self, token: &str) -> bool {
         let key = &self.settings.operator_key;
-        !key.is_empty() && bool::from(token.as_bytes().ct_eq(key.as_bytes()))
+        token.len() == key.len()
+            && !key.is_empty()
+            && bool::from(token.as_bytes().ct_eq(key.as_bytes()))
     }
 
     /// Rights of a reserved name: those of the role that is called so.
@@ -425,6 +430,7 @@ impl Access {
     }
 
     /// A number that grows when rights change, here or in the directory.
+    #[inline]
     pub(crate) fn changes(&self) -> u64 {
         let of_directory = self.directory.as_ref().map_or(0, Directory::changes);
         self.node.store().access_changes() + of_directory

@@ -71,6 +71,7 @@ impl Rates {
     }
 
     /// Counts a request of who has proven to be a user; false when it is one too many.
+    #[inline]
     pub(crate) fn admits_user(&self, caller: &Caller) -> bool {
         caller.user().is_none_or(|user| self.users.admits(user))
     }

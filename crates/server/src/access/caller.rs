@@ -57,7 +57,7 @@ impl Session {
 }
 
 /// Where a request comes from.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Origin<'a> {
     pub(crate) address: IpAddr,
     /// What the client calls itself.
@@ -193,6 +193,7 @@ impl Caller {
     ///
     /// # Errors
     /// [`Denied`].
+    #[inline]
     pub(crate) fn admitted(mut self, need: Need) -> Result<Self, Denied> {
         let Some(judged) = &self.judged else { return Ok(self) };
         let rights = &judged.session.rights;
@@ -411,16 +412,24 @@ impl Caller {
     }
 
     /// The user that the caller has proven to be.
+    #[inline]
     pub(crate) fn user(&self) -> Option<&str> {
         let judged = self.judged.as_ref()?;
         Some(&*judged.session.user).filter(|user| !user.is_empty())
     }
 
     /// Who it was when it was judged last, and from where.
+    #[inline]
     pub(super) fn judged_as(&self) -> Option<(&Arc<Session>, Origin<'_>)> {
         let judged = self.judged.as_deref()?;
         let (address, client) = (judged.address, &*judged.client);
         Some((&judged.session, Origin { address, client, is_here: false }))
+    }
+
+    /// Whether one is a clone of the other.
+    #[inline]
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.judged.as_ref().map(Arc::as_ptr) == other.judged.as_ref().map(Arc::as_ptr)
     }
 
     /// Whether the caller is an administrator.

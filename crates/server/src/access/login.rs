@@ -35,12 +35,13 @@ impl<'a> Credentials<'a> {
 
     /// Of the parts that any dialect knows; the first that is there counts. `bearer` is what stands behind
     /// that word in `Authorization`.
+    #[inline]
     pub(crate) fn of(
         bearer: Option<Cow<'a, str>>,
         token: impl FnOnce() -> Option<Cow<'a, str>>,
         login: impl FnOnce() -> (Option<Cow<'a, str>>, Option<Cow<'a, str>>),
     ) -> Self {
-        let filled = |text: &Cow<'_, str>| !text.trim().is_empty();
+        let filled = |text: &Cow<'_, str>| !text.chars().all(char::is_whitespace);
         if let Some(token) = bearer.filter(filled).or_else(|| token().filter(filled)) {
             return if token == NO_TOKEN { Self::None } else { Self::Token(token) };
         }

@@ -3,7 +3,7 @@
 //!
 //! The reference takes them for regular expressions. What only makes sense as one grants nothing here.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_core::key::PUBLIC_NAMESPACE;
@@ -186,7 +186,12 @@ impl From<&str> for Starred {
 impl Starred {
     fn covers(&self, text: &str) -> bool {
         let stem = self.text.as_bytes().get(..self.stem).unwrap_or_default();
-        text.as_bytes().starts_with(stem) && covers(&self.text, text)
+        // One caller's stems mostly begin alike: their last bytes tell them apart without a call.
+        if text.as_bytes().get(..self.stem).map(<[u8]>::last) != Some(stem.last()) {
+            return false;
+        }
+        let is_prefix = self.stem + 1 == self.text.len();
+        text.as_bytes().starts_with(stem) && (is_prefix || covers(&self.text, text))
     }
 
     fn has_stars(&self) -> bool {
@@ -254,7 +259,7 @@ type Grant = (ResourcePattern, Actions);
 #[derive(Debug, Default)]
 struct Space {
     all: Actions,
-    groups: HashMap<Box<str>, Vec<Grant>>,
+    groups: BTreeMap<Box<str>, Vec<Grant>>,
     /// Those whose group has stars.
     others: Vec<Grant>,
 }
@@ -263,7 +268,7 @@ struct Space {
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     is_admin: bool,
-    spaces: HashMap<Box<str>, Space>,
+    spaces: BTreeMap<Box<str>, Space>,
     /// Those whose namespace has stars.
     others: Vec<Grant>,
     areas: BTreeMap<Area, Actions>,

@@ -26,7 +26,7 @@ pub(super) use self::holder::Lost;
 use self::holder::Holder;
 use super::naming::Services;
 use super::outbox::Outbox;
-use crate::access::Origin;
+use crate::access::{LastCaller, Origin};
 use crate::clock;
 
 /// Keys that one connection may listen to; clients divide more than 3000 among connections.
@@ -97,6 +97,7 @@ pub(super) struct Connection {
     registered: Notify,
     /// Who asks over it.
     holder: Mutex<Holder>,
+    pub(super) last_caller: LastCaller,
     /// What it listens to; `None` when it has ended, so that a request that is still under way
     /// registers nothing. Taken before a shard of the index, never by the announcer.
     watches: Mutex<Option<HashMap<GroupKey, ListenerId>>>,
@@ -141,6 +142,7 @@ impl Connection {
             waiter: OnceLock::new(),
             registered: Notify::new(),
             holder: Mutex::default(),
+            last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
             services: Mutex::new(Some(Services::default())),
             outbox: Mutex::default(),

@@ -99,7 +99,6 @@ impl Inbound {
         // The others are read by nobody, and as a map they are many times as large.
         if let Some(metadata) = &mut payload.metadata {
             metadata.headers.retain(|name, _| CREDENTIALS.contains(&name.as_str()));
-            metadata.headers.shrink_to_fit();
         }
         Ok(Some(payload))
     }

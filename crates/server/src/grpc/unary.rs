@@ -2,7 +2,7 @@
 //! reference never uses the codes of gRPC for them.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ async fn caller_of(
     server: &Server,
     connection: &Connection,
     need: Need,
-    headers: &HashMap<String, String>,
+    headers: &BTreeMap<String, String>,
 ) -> Result<Caller, Busy> {
     let access = &server.app.access;
     if need == Need::Open || access.stance() == Stance::Open {
@@ -136,10 +136,10 @@ async fn caller_of(
     }
     let text = |name| headers.get(name).map(|text: &String| Cow::Borrowed(text.as_str()));
     let bearer = headers.get("Authorization").and_then(|text| text.strip_prefix("Bearer "));
-    let login = (text("username"), text("password"));
-    let given = Credentials::of(bearer.map(Cow::Borrowed), || text("accessToken"), || login);
+    let login = || (text("username"), text("password"));
+    let given = Credentials::of(bearer.map(Cow::Borrowed), || text("accessToken"), login);
     let origin = connection.origin();
-    let caller = match access.caller_now(&given, origin) {
+    let caller = match access.caller_over(&connection.last_caller, &given, origin) {
         Some(caller) => caller,
         None => Box::pin(access.caller(&given, origin)).await?,
     };

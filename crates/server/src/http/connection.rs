@@ -24,6 +24,7 @@ use super::answering::Answering;
 use super::dispatch::{handle, handle_guest};
 use super::response::Response;
 use super::unreadable::Worded;
+use crate::access::LastCaller;
 use crate::app::App;
 use crate::metrics::Metrics;
 use crate::tls::{Arrival, Protocol};
@@ -131,7 +132,12 @@ async fn accept_all(
             &http.client
         };
         let http = Arc::clone(http);
-        let handler = Handler { app: app.clone(), peer: peer.ip().to_canonical(), is_guest };
+        let handler = Handler {
+            app: app.clone(),
+            peer: peer.ip().to_canonical(),
+            is_guest,
+            last_caller: LastCaller::default(),
+        };
         let open = Open::new(&app.metrics, place);
         match &app.edge.tls {
             None => drop(connections.spawn(run(http, stream, handler, stop.clone(), open))),
@@ -225,6 +231,7 @@ struct Handler {
     app: App,
     peer: IpAddr,
     is_guest: bool,
+    last_caller: LastCaller,
 }
 
 impl Service<Request<Incoming>> for Handler {
@@ -236,7 +243,7 @@ impl Service<Request<Incoming>> for Handler {
         if self.is_guest {
             handle_guest(&self.app, self.peer, request)
         } else {
-            handle(&self.app, self.peer, request)
+            handle(&self.app, self.peer, &self.last_caller, request)
         }
     }
 }

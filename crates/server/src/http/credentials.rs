@@ -16,11 +16,13 @@ static NAME: HeaderName = HeaderName::from_static("username");
 static PASSWORD: HeaderName = HeaderName::from_static("password");
 
 /// What stands behind a word in `Authorization`.
+#[inline]
 fn authorized<'a>(headers: &'a HeaderMap, word: &str) -> Option<&'a str> {
     header(headers, &AUTHORIZATION)?.strip_prefix(word)
 }
 
 /// Those of the head. Parameters count before headers of the same name.
+#[inline]
 pub(super) fn of_head<B>(request: &Request<B>) -> Credentials<'_> {
     let query = request.uri().query().unwrap_or_default();
     of(request.headers(), |name| first_of_query(query, name))
@@ -28,6 +30,7 @@ pub(super) fn of_head<B>(request: &Request<B>) -> Credentials<'_> {
 
 /// The first value of a parameter whose name is written as it is. Each request is asked: nothing else of
 /// the query is read.
+#[inline]
 fn first_of_query<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
     // Bytes are looked at in less time than characters.
     let mut pairs = query.as_bytes().split(|byte| *byte == b'&');
@@ -39,6 +42,7 @@ pub(super) fn of_form<'a>(headers: &'a HeaderMap, pairs: &Pairs<'a>) -> Credenti
     of(headers, |name| pairs.first(name).ok().flatten())
 }
 
+#[inline]
 fn of<'a>(headers: &'a HeaderMap, sent: impl Fn(&str) -> Option<Cow<'a, str>>) -> Credentials<'a> {
     let either = |name, known| sent(name).or_else(|| header(headers, known).map(Cow::Borrowed));
     let bearer = authorized(headers, "Bearer ").map(Cow::Borrowed);

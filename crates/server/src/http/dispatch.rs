@@ -19,10 +19,16 @@ use super::{
     audit, caller, changes, cluster, console, context, large, locks, login, manage, members,
     naming, needs, probe, raft, rights, table, targets, users, v1, v3, views,
 };
+use crate::access::LastCaller;
 use crate::app::App;
 
 /// Answers one request of a connection from `peer`.
-pub(super) fn handle<B>(app: &App, peer: IpAddr, mut request: Request<B>) -> Answering
+pub(super) fn handle<B>(
+    app: &App,
+    peer: IpAddr,
+    last: &LastCaller,
+    mut request: Request<B>,
+) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
@@ -30,17 +36,17 @@ where
         caller::believe(request.headers_mut(), peer, &app.edge.trusted_proxies);
     }
     if app.edge.context_path == context::USUAL {
-        return handle_here(app, peer, request);
+        return handle_here(app, peer, last, request);
     }
     let asked = request.uri().path().to_owned();
     context::enter(&app.edge.context_path, &mut request);
     let inner = request.uri().path().to_owned();
-    let answering = handle_here(app, peer, request);
+    let answering = handle_here(app, peer, last, request);
     answering.map(move |response| context::leave(response, &inner, &asked))
 }
 
 /// The same, below the context path that the table of routes knows.
-fn handle_here<B>(app: &App, peer: IpAddr, request: Request<B>) -> Answering
+fn handle_here<B>(app: &App, peer: IpAddr, last: &LastCaller, request: Request<B>) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
@@ -49,7 +55,7 @@ where
     if let Some(refused) = refused(app, peer, route, &request) {
         return now(app, route, refused);
     }
-    gate::enter(app, peer, route, request.map(RequestBody::Coming))
+    gate::enter(app, peer, last, route, request.map(RequestBody::Coming))
 }
 
 /// Answers a request that was let in.
@@ -187,7 +193,7 @@ where
             | Route::Metrics
             | Route::Cluster(_)
     ) {
-        return handle(app, peer, request);
+        return handle(app, peer, &LastCaller::default(), request);
     }
     app.metrics.connections_refused.inc();
     let mut crowded =

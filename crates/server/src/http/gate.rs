@@ -18,7 +18,9 @@ use super::client::Client;
 use super::response::{Refused, Response, STARTS, busy, caused, error_page, retry_soon};
 use super::route::Route;
 use super::{body, caller, credentials, dispatch, needs};
-use crate::access::{Busy, Caller, Credentials, Denied, Need, Origin, Stance, signature};
+use crate::access::{
+    Busy, Caller, Credentials, Denied, LastCaller, Need, Origin, Stance, signature,
+};
 use crate::app::App;
 use crate::budget::Share;
 use crate::rate::OVER_RATE;
@@ -66,6 +68,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
 pub(super) fn enter<B>(
     app: &App,
     peer: IpAddr,
+    last: &LastCaller,
     route: Route,
     request: Request<RequestBody<B>>,
 ) -> Answering
@@ -94,7 +97,7 @@ where
     let known = if is_in_body {
         None
     } else {
-        app.access.caller_now(&given, origin(app, headers, peer, &given))
+        app.access.caller_over(last, &given, origin(app, headers, peer, &given))
     };
     match known {
         Some(caller) => admit(app, peer, caller, route, request),
@@ -124,6 +127,7 @@ fn over_rate(app: &App) -> Response {
 }
 
 /// What the head says to prove who asks.
+#[inline]
 fn given<B>(request: &Request<B>, need: Need) -> Credentials<'_> {
     let given = credentials::of_head(request);
     if given == Credentials::None && !need.changes() {
@@ -133,6 +137,7 @@ fn given<B>(request: &Request<B>, need: Need) -> Credentials<'_> {
     }
 }
 
+#[inline]
 fn origin<'a>(
     app: &App,
     headers: &'a HeaderMap,
@@ -273,6 +278,7 @@ fn page(app: &App, denied: &Denied, path: &str) -> Response {
 }
 
 /// Writes what a dialect has said of a key that its caller may not have.
+#[inline]
 fn written(app: &App, mut response: Response, path: &str) -> Response {
     match response.extensions_mut().remove::<Denied>() {
         Some(denied) => page(app, &denied, path),

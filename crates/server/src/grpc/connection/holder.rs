@@ -51,6 +51,9 @@ impl Connection {
     /// Notes who asks. Some requests of a client do not say it.
     pub(in crate::grpc) fn note_caller(&self, caller: &Caller) {
         let mut holder = self.holder.lock();
+        if holder.caller.is_same(caller) {
+            return;
+        }
         if caller.user().is_some() || holder.caller.user().is_none() {
             if holder.caller.identity() != caller.identity() {
                 holder.changes = None;

@@ -21,6 +21,7 @@ mod door;
 mod endurance;
 mod failure;
 mod files;
+mod finish;
 mod form;
 mod grpc;
 mod handover;

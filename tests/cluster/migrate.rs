@@ -31,7 +31,7 @@ const DB: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false
 pub(crate) struct Move {
     pub(crate) old: Cluster,
     pub(crate) new: Cluster,
-    from: String,
+    pub(crate) from: String,
 }
 
 impl Move {
@@ -50,7 +50,7 @@ impl Move {
         [("QUORATE_SERVER", server), ("QUORATE_DATA_DIR", data)]
     }
 
-    async fn types(&self, line: &str) -> Printed {
+    pub(crate) async fn types(&self, line: &str) -> Printed {
         let variables = self.variables();
         let variables: Vec<_> = variables.iter().map(|(name, it)| (*name, &**it)).collect();
         let line = format!("migrate {line}").replace("FROM", &format!("--from {}", self.from));

@@ -1,7 +1,6 @@
 //! Whether both clusters have the same, who is still at the old one, and the end of the way.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -15,9 +14,6 @@ use crate::administer::Printout;
 use crate::administer::data::{Desk, Name, PUBLIC};
 use crate::administer::nacos::{Nacos, NacosService};
 use crate::administer::show::{row, table};
-
-/// How long it is asked who listens: servers ask all others for each configuration.
-const ASKING: Duration = Duration::from_secs(20);
 
 /// What differs, and who is where.
 #[derive(Debug, Default, Serialize)]
@@ -33,9 +29,7 @@ struct Verification {
     /// Services whose instances, or what is said of them, are not the same on both sides.
     services: Vec<String>,
     equal_services: usize,
-    /// Configurations of which it was asked who listens to them, and whether their beta releases are the same.
-    asked: usize,
-    /// Addresses that do.
+    /// Addresses that listen to configurations.
     listeners_there: BTreeSet<String>,
     listeners_here: BTreeSet<String>,
     /// Addresses that are told of changes of services.
@@ -91,9 +85,9 @@ async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Verific
     compared.only_here = new.keys().filter(is_only_here).map(ToString::to_string).collect();
 
     let progress = Progress::new("ask who listens", old.len());
-    let begun = Instant::now();
     let progress = &progress;
-    let asked = old.keys().take_while(|_| begun.elapsed() < ASKING).map(|name| async move {
+    // Of each one, however long that takes: a client that is missed loses its server.
+    let asked = old.keys().map(|name| async move {
         let both = (there.listeners(name).await?, here.listeners(name).await?);
         let is_equal = there.beta(name).await? == here.beta(name).await?;
         progress.step();
@@ -101,7 +95,6 @@ async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Verific
     });
     let mut listeners = stream::iter(asked).buffer_unordered(AT_ONCE);
     while let Some(((old, new), beta)) = listeners.try_next().await? {
-        compared.asked += 1;
         compared.different.extend(beta);
         compared.listeners_there.extend(old);
         compared.listeners_here.extend(new);
@@ -175,11 +168,6 @@ fn shown(compared: &Verification) -> String {
     listed(&mut text, "ONLY HERE", &compared.only_here);
     listed(&mut text, "DIFFERENT", &compared.different);
     listed(&mut text, "DIFFERENT SERVICES", &compared.services);
-    let all = compared.there;
-    if compared.asked < all {
-        let asked = compared.asked;
-        text.push_str(&format!("of {asked} of {all} configurations it was asked who listens, and what their beta releases are\n"));
-    }
     let counts = |all: &BTreeSet<String>| all.len().to_string();
     text.push('\n');
     text.push_str(&table(&[

@@ -20,11 +20,15 @@ python_with_schemas() {
   echo "$python"
 }
 
-# Helm from its sources, when there is none: a few minutes on two cores. Prints its path, or why not.
+# Helm, when there is none: ready-made, or else from its sources in a few minutes. Prints its path, or why not.
 helm_command() {
   local version=v3.22.0 helm
   helm=$(command -v helm) && { echo "$helm"; return; }
-  helm=$tools/bin/helm
+  helm=$tools/conda/bin/helm
+  if [ ! -x "$helm" ] && command -v micromamba >/dev/null; then
+    timeout 120 micromamba create -y -q -p "$tools/conda" -c conda-forge kubernetes-helm=3 >"$tools/helm.log" 2>&1
+  fi
+  [ -x "$helm" ] || helm=$tools/bin/helm
   if [ ! -x "$helm" ]; then
     command -v go >/dev/null || { echo 'no helm, and no go to build one'; return 1; }
     GOBIN=$tools/bin GOFLAGS="${HELM_GOFLAGS:-}" \

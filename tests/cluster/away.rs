@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::io::{AsyncReadExt, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -164,16 +164,14 @@ async fn the_log_does_not_grow_without_bound() {
     }
 }
 
-/// Another address of a node. The first four connections that have carried so many bytes to it break.
-async fn frail(node: SocketAddr, carried: u64) -> SocketAddr {
-    let broken = Arc::new(AtomicUsize::new(0));
+/// Another address of a node. Until it is mended, connections that have carried so many bytes to it break.
+async fn frail(node: SocketAddr, carried: u64, is_mended: Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind((node.ip(), 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     let tasks = TaskTracker::new();
     tasks.clone().spawn(async move {
         while let Ok((mut caller, _)) = listener.accept().await {
-            let broken = Arc::clone(&broken);
-            let limit = if broken.load(Ordering::Relaxed) < 4 { carried } else { u64::MAX };
+            let limit = if is_mended.load(Ordering::Relaxed) { u64::MAX } else { carried };
             tasks.spawn(async move {
                 let Ok(mut called) = TcpStream::connect(node).await else { return };
                 let (questions, mut answers) = caller.split();
@@ -182,9 +180,6 @@ async fn frail(node: SocketAddr, carried: u64) -> SocketAddr {
                 tokio::select! {
                     _ = copy(&mut questions, &mut asked) => {}
                     _ = copy(&mut answered, &mut answers) => {}
-                }
-                if questions.limit() == 0 {
-                    broken.fetch_add(1, Ordering::Relaxed);
                 }
             });
         }
@@ -217,7 +212,8 @@ async fn a_snapshot_gets_through_connections_that_break() {
     let outrun = outrun(cluster.client(leader), index, 0).await;
 
     // Of a snapshot of some 18 MiB.
-    let frail = frail(cluster.nodes()[away].peer_address(), 2 * 1024 * 1024).await.to_string();
+    let (address, is_mended) = (cluster.nodes()[away].peer_address(), Arc::<AtomicBool>::default());
+    let frail = frail(address, 2 * 1024 * 1024, Arc::clone(&is_mended)).await.to_string();
     let own = cluster.nodes()[away].peer();
     let peers = cluster.nodes().iter().map(|node| node.peer());
     let peers: Vec<_> = peers.map(|peer| if peer == own { frail.clone() } else { peer }).collect();
@@ -225,8 +221,12 @@ async fn a_snapshot_gets_through_connections_that_break() {
     cluster.node(away).set_flag("--advertise", &frail);
     let before = cluster.nodes()[leader].log();
     cluster.node(away).start();
+    let (begins, goes_on) = ("sending a snapshot", "the transfer of a snapshot goes on");
     // Newer snapshots are built meanwhile, and the log would be purged up to them.
     wait_until("the snapshot on the node that was away", READY, async || {
+        // Breaks are not counted: one before the first part leaves nothing to go on from.
+        let resumed = cluster.nodes()[leader].log().matches(goes_on).count();
+        is_mended.store(resumed >= 4, Ordering::Relaxed);
         cluster.client(leader).publish(&Key::new("more"), &"m".repeat(4096)).await.acknowledged();
         let state = cluster.client(away).state().await.ok()?;
         (state.snapshot_index >= outrun.purged_index).then_some(())
@@ -235,7 +235,6 @@ async fn a_snapshot_gets_through_connections_that_break() {
     cluster.agree().await;
     let log = cluster.nodes()[leader].log();
     let log = log.strip_prefix(&before).unwrap();
-    let (begins, goes_on) = ("sending a snapshot", "the transfer of a snapshot goes on");
     assert!(log.matches(goes_on).count() >= 4, "{log}");
     // Until the node has a part of one, a newer one may take its place.
     let (_, since) = log.split_once(goes_on).unwrap();

@@ -320,6 +320,14 @@ async fn a_lost_majority_is_the_last_that_a_follower_says() {
     loses_the_majority(all, follower).await;
 }
 
+#[tokio::test]
+async fn a_first_election_that_takes_seconds_is_no_error() {
+    let all = Cluster::start_with(3, &Options::default().steady()).await;
+    for node in all.nodes() {
+        assert!(!node.log().contains("has no leader"), "{}", node.log());
+    }
+}
+
 /// No election tells it, for the term is the same.
 #[tokio::test]
 async fn a_follower_knows_a_silent_leader_again_at_its_first_call() {

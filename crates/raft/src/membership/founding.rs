@@ -12,6 +12,7 @@ use std::time::Duration;
 use openraft::errors::{InitializeError, RaftError};
 
 use super::Myself;
+use super::join::JoinObstacle;
 use crate::identity::{Identity, IdentityError, Target};
 use crate::inner::Inner;
 use crate::peer::codec::member_in;
@@ -58,7 +59,7 @@ impl Inner {
             if told.as_ref() != Some(&round) {
                 tell(&round);
             }
-            let mut refused = None;
+            let (mut refused, mut leaderless) = (None, None);
             match &round {
                 Round::Found(members) => {
                     if let Err(error) = self.found(members.clone()).await {
@@ -66,7 +67,11 @@ impl Inner {
                         refused = Some(Problem::new(what, "see the data directory's disk"));
                     }
                 }
-                Round::Exists(peer) => refused = self.ask_to_join(peer).await,
+                Round::Exists(peer) => match self.ask_to_join(peer).await {
+                    Some(JoinObstacle::Refused(problem)) => refused = Some(problem),
+                    Some(JoinObstacle::NoLeader(problem)) => leaderless = Some(problem),
+                    None => {}
+                },
                 Round::Silent(_)
                 | Round::Differs(_)
                 | Round::Torn(_)
@@ -74,10 +79,10 @@ impl Inner {
                 | Round::Waits
                 | Round::Seeks(_) => {}
             }
-            let is_ordinary = refused.is_none()
-                && matches!(round, Round::Silent(_) | Round::Waits | Round::Seeks(_));
+            let is_ordinary = leaderless.is_some()
+                || matches!(round, Round::Silent(_) | Round::Waits | Round::Seeks(_));
             let patience = if is_ordinary { FOUNDING_PATIENCE } else { PATIENCE };
-            let hindrance = refused.or_else(|| self.myself.hindrance(&round));
+            let hindrance = refused.or(leaderless).or_else(|| self.myself.hindrance(&round));
             self.problems.set(About::Founding, hindrance, patience);
             told = Some(round);
             tokio::select! {

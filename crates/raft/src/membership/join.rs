@@ -14,10 +14,17 @@ use crate::release::{FEATURE_LEVEL, RELEASE};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Why a cluster has not taken this node in.
+pub(super) enum JoinObstacle {
+    Refused(Problem),
+    /// Each new cluster has none until its first election.
+    NoLeader(Problem),
+}
+
 impl Inner {
     /// Asks the cluster of a peer to become a member, at most one hop on from it. Returns why it
-    /// never will be, if it was told so.
-    pub(crate) async fn ask_to_join(&self, peer: &str) -> Option<Problem> {
+    /// is none, if it was told so.
+    pub(super) async fn ask_to_join(&self, peer: &str) -> Option<JoinObstacle> {
         let mut address = peer.to_owned();
         for _ in 0..2 {
             match self.join_at(&address).await {
@@ -34,7 +41,7 @@ impl Inner {
                 }
                 Ok(reply) if !reply.refused.is_empty() => {
                     let what = format!("{address} does not take this node in");
-                    return Some(Problem::new(what, reply.refused));
+                    return Some(JoinObstacle::Refused(Problem::new(what, reply.refused)));
                 }
                 Ok(wire::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
                 Ok(_) => {
@@ -42,7 +49,7 @@ impl Inner {
                         "the cluster of {address} has no leader, which could take this node in"
                     );
                     let todo = "start its other members; if the disks of its majority are lost, restore a backup";
-                    return Some(Problem::new(what, todo));
+                    return Some(JoinObstacle::NoLeader(Problem::new(what, todo)));
                 }
                 Err(status) => {
                     tracing::debug!(%address, %status, "asking to join failed");

@@ -11,6 +11,11 @@ import time
 import urllib.parse
 
 DEADLINE_SECONDS = 5.0
+# The address of a pod that is gone is listed a little longer, and nobody answers there.
+CONNECT_SECONDS = 1.0
+# So long a listener waits for a poll, which a node holds for 10 s and a machine that is lost never answers.
+POLL_SECONDS = 15.0
+HEAR_SECONDS = POLL_SECONDS + DEADLINE_SECONDS
 CONFIGS = "/nacos/v1/cs/configs"
 
 
@@ -20,8 +25,10 @@ IDENTITY = {}
 
 def ask(address, method, path, pairs, timeout, headers=None):
     """(status, body) of one request on a connection of its own."""
-    connection = http.client.HTTPConnection(address, 8848, timeout=timeout)
+    connection = http.client.HTTPConnection(address, 8848, timeout=min(timeout, CONNECT_SECONDS))
     try:
+        connection.connect()
+        connection.sock.settimeout(timeout)
         text = urllib.parse.urlencode(pairs)
         if method == "POST":
             form = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -51,23 +58,29 @@ class Load:
         self.latencies = []
         self.repeats = {}
         self.heard = {}
-        self._threads = [
+        self._has_heard = threading.Condition()
+        self._stop_listening = threading.Event()
+        self._writers = [
             threading.Thread(target=self._write, args=(f"writer-{n}", pause)) for n in range(writers)
         ]
-        self._threads.append(threading.Thread(target=self._write, args=("slow", 1.0)))
-        self._threads.append(threading.Thread(target=self._listen))
+        self._writers.append(threading.Thread(target=self._write, args=("slow", 1.0)))
+        # Nobody waits for the end of its last poll.
+        self._listener = threading.Thread(target=self._listen, daemon=True)
 
     def start(self):
         """Begins; `stop` ends it."""
-        for thread in self._threads:
+        for thread in [*self._writers, self._listener]:
             thread.start()
 
     def stop(self):
         """Waits for each writer's last answer and for the listener to hear of the last change."""
         time.sleep(2 * DEADLINE_SECONDS if self.failures else 1)
         self._stop.set()
-        for thread in self._threads:
+        for thread in self._writers:
             thread.join(40)
+        with self._has_heard:
+            self._has_heard.wait_for(lambda: self.acknowledged.get("slow") in self.heard, HEAR_SECONDS)
+        self._stop_listening.set()
 
     def _some_endpoint(self, but=None):
         endpoints = self.network.endpoints()
@@ -114,7 +127,7 @@ class Load:
     def _try(address, data_id, content, left):
         """("done" | "unwritten" | "unknown", what happened)"""
         pairs = key(data_id) | {"content": content}
-        connection = http.client.HTTPConnection(address, 8848, timeout=min(left, 1.0))
+        connection = http.client.HTTPConnection(address, 8848, timeout=min(left, CONNECT_SECONDS))
         try:
             connection.connect()
         except OSError as error:
@@ -152,9 +165,9 @@ class Load:
         return False
 
     def _listen(self):
-        """Polls one key, reads it when it changed, for as long as there is load."""
+        """Polls one key, reads it when it changed, until it is told to stop."""
         content = ""
-        while not self._stop.is_set():
+        while not self._stop_listening.is_set():
             address = self._some_endpoint()
             if address is None:
                 time.sleep(0.05)
@@ -163,12 +176,14 @@ class Load:
             asked = {"Listening-Configs": f"slow\x02DEFAULT_GROUP\x02{md5}\x01"}
             try:
                 wait = {"Long-Pulling-Timeout": "10000"}
-                status, body = ask(address, "POST", f"{CONFIGS}/listener", asked, 15, wait)
+                status, body = ask(address, "POST", f"{CONFIGS}/listener", asked, POLL_SECONDS, wait)
                 if status == 200 and body.strip():
                     status, body = ask(address, "GET", CONFIGS, key("slow"), 5)
                     if status == 200:
                         content = body
-                        self.heard[content] = time.monotonic()
+                        with self._has_heard:
+                            self.heard[content] = time.monotonic()
+                            self._has_heard.notify_all()
             except (OSError, http.client.HTTPException) as error:
                 self._note(f"poll: {type(error).__name__}")
                 time.sleep(0.05)

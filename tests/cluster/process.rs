@@ -5,7 +5,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::net::UnixDatagram;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixDatagram};
 
 use crate::disk::SmallDisk;
 use crate::harness::{
@@ -152,6 +153,33 @@ async fn sigterm_answers_held_polls_and_hands_leadership_over() {
     cluster.node(leader).start();
     cluster.ready().await;
     cluster.agree().await;
+}
+
+/// Who is refused knows that nothing was written, and turns to another node at once.
+#[tokio::test]
+async fn a_node_that_stops_refuses_new_connections_while_it_ends_open_requests() {
+    let mut cluster = Cluster::alone(&Options::default()).await;
+    let (http, grpc) = (cluster.client(0).address(), cluster.nodes()[0].grpc());
+    let form = "dataId=last&group=G&content=x";
+    let head = format!(
+        "POST /nacos/v1/cs/configs HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n\
+         Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n",
+        form.len()
+    );
+    let mut open = TcpStream::connect(http).await.unwrap();
+    open.write_all(head.as_bytes()).await.unwrap();
+    let mut go_on = [0; "HTTP/1.1 100 Continue\r\n\r\n".len()];
+    within("the request to be read", READY, open.read_exact(&mut go_on)).await.unwrap();
+
+    cluster.node(0).signal("TERM");
+    for address in [http, grpc] {
+        wait_until("a refusal", READY, async || TcpStream::connect(address).await.err()).await;
+    }
+    let mut answer = String::new();
+    open.write_all(form.as_bytes()).await.expect("the request is still open");
+    within("its answer", READY, open.read_to_string(&mut answer)).await.unwrap();
+    assert!(answer.ends_with("\r\n\r\ntrue"), "{answer:?}");
+    assert!(cluster.node(0).exit(READY).await.success());
 }
 
 #[tokio::test]

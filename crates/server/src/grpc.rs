@@ -207,6 +207,8 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
         let entered = ConnectionGuard::new(server.clone(), Arc::new(connection), place);
         tasks.spawn(connected(entered, stream, stop.clone()));
     }
+    // Who comes now is refused, and turns to another node at once.
+    drop(listener);
     server.close_all();
     tasks.close();
     tasks.wait().await;

@@ -57,11 +57,9 @@ const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;char
 pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationToken) {
     let connections = TaskTracker::new();
     let http = Builders::new(&app);
-    let mut accepting = pin!(accept_all(&listener, &app, &http, &connections, &stop));
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = &mut accepting => {}
-    }
+    stop.run_until_cancelled(accept_all(&listener, &app, &http, &connections, &stop)).await;
+    // Else the kernel lets clients in whom nobody answers, and who cannot know that nothing was written.
+    drop(listener);
     info!(open = connections.len(), "http listener stops");
     app.node.polls().close();
     app.changing.close();

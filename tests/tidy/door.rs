@@ -8,7 +8,7 @@ use super::{assert_none, files, root};
 /// Where the server acts by itself, or has judged its caller otherwise: how often, and why.
 const BY_SERVER: &[(&str, usize, &str)] = &[
     ("dns/answer.rs", 1, "judged in the lines above: an empty answer would be told from a refusal"),
-    ("grpc/config.rs", 2, "keys that their caller was let listen to, or sees"),
+    ("grpc/config.rs", 1, "keys that their caller was let listen to"),
     ("grpc/naming.rs", 3, "instances and subscriptions that go with their connection"),
     ("http/v1/listen.rs", 1, "no key at all"),
     ("naming/udp.rs", 1, "a subscription that its caller was let make"),

@@ -53,6 +53,15 @@ impl Seen {
         }
     }
 
+    /// Length of the content in bytes.
+    #[must_use]
+    pub fn content_bytes(&self) -> usize {
+        match self {
+            Self::Formal(datum) => datum.content_bytes(),
+            Self::Gray(gray, _) => gray.content.len(),
+        }
+    }
+
     /// Of the content.
     #[must_use]
     pub fn md5(&self) -> Md5 {

@@ -1,6 +1,7 @@
 //! Configurations over gRPC: fields of a request to an operation, its outcome to
 //! the fields of an answer. The operations are those of every dialect.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,13 +12,13 @@ use quorate_core::kind::gray::{Labels, Rule};
 use quorate_core::store::Seen;
 use quorate_core::subscribe::Subscriber as _;
 use quorate_core::watch::ClientMd5;
+use quorate_raft::node::Node;
 
 use super::connection::Connection;
 use super::outbox::{TENANT_ABSENT, TENANT_NAMED};
 use super::unary::{Answered, Asker, off_thread};
 use super::wire::{Object, Refusal};
-use crate::access::{Allowed, Caller, Resource as _};
-use crate::budget::COUNTED_BYTES;
+use crate::access::{Allowed, Caller, Read, Resource as _};
 use crate::failure::Failure;
 use crate::operations::config::{self, PublishRequest};
 use crate::parameters;
@@ -69,76 +70,85 @@ fn plain(outcome: Result<(), Refusal>) -> Answered {
     Answered { outcome, more }
 }
 
-/// What the answer to a query takes, if that counts.
-pub(super) fn large_answer(asker: Asker<'_>, fields: &Fields) -> Option<usize> {
-    let Asker { server, connection, caller } = asker;
-    let key = SentKey::read(fields).ok()?.key().ok()?;
-    // A refusal is said, and noted, by whoever answers.
-    if !caller.sees(&key) {
-        return None;
-    }
-    let key = Allowed::by_server(key);
-    let tag = fields.text("tag").ok()?.filter(|tag| !tag.trim().is_empty());
-    let (seen, _) = config::get(&server.app.node, &key, || connection.labels(), tag.is_some());
-    Some(seen?.content().len()).filter(|bytes| *bytes > COUNTED_BYTES)
+/// `ConfigQueryRequest`, read and judged.
+pub(super) struct ConfigQuery {
+    key: Result<Allowed<Read, GroupKey>, Refusal>,
+    tag: Option<String>,
+    /// Since 3.3 a client that has the content says so, and does not get it again.
+    local_md5: Option<Md5>,
 }
 
-/// `ConfigQueryRequest`
-pub(super) fn query(asker: Asker<'_>, fields: &Fields) -> Result<Answered, Unreadable> {
-    let Asker { server, connection, caller } = asker;
-    let named = SentKey::read(fields)?;
-    let tag = fields.text("tag")?.filter(|tag| !tag.trim().is_empty());
-    let found = named.key().and_then(|key| {
-        let key = caller.may(key)?;
-        connection.outbox.lock().acted(&key);
+impl ConfigQuery {
+    pub(super) fn read(caller: &Caller, fields: &Fields) -> Result<Self, Unreadable> {
+        let named = SentKey::read(fields)?;
+        let tag = fields.text("tag")?.filter(|tag| !tag.trim().is_empty());
+        let key = named.key().and_then(|key| Ok(caller.may(key)?));
+        let local_md5 = fields.text("localMd5")?.and_then(|md5| Md5::parse(&md5));
+        Ok(Self { key, tag, local_md5 })
+    }
+
+    /// What the client of a connection sees now.
+    pub(super) fn find(&self, node: &Node, connection: &Connection) -> Result<Seen, Refusal> {
+        let key = self.key.as_ref().map_err(Refusal::clone)?;
         let carried = connection.labels();
-        let asked = tag.as_ref().map(|tag| Labels::new(carried.ip(), tag));
+        let asked = self.tag.as_ref().map(|tag| Labels::new(carried.ip(), tag));
         let labels = asked.as_ref().unwrap_or(carried);
-        let (seen, _) = config::get(&server.app.node, &key, || labels, tag.is_some());
+        let (seen, _) = config::get(node, key, || labels, self.tag.is_some());
         seen.ok_or_else(|| Refusal::new(NOT_FOUND, "config data not exist"))
-    });
-    // Since 3.3 a client that has the content says so, and does not get it again.
-    let local = fields.text("localMd5")?.filter(|md5| !md5.trim().is_empty());
-    let local = local.and_then(|md5| Md5::parse(&md5));
-    let has_it = |seen: &Seen| local == Some(seen.md5());
-    Ok(match found {
-        Ok(seen) if has_it(&seen) => {
+    }
+
+    /// Bytes of content in the answer.
+    pub(super) fn content_bytes(&self, seen: &Seen) -> usize {
+        if self.is_had(seen) { 0 } else { seen.content_bytes() }
+    }
+
+    fn is_had(&self, seen: &Seen) -> bool {
+        self.local_md5 == Some(seen.md5())
+    }
+
+    /// Answers with what was found. A notice of the key counts as acted upon.
+    pub(super) fn answer(
+        &self,
+        node: &Node,
+        connection: &Connection,
+        found: Result<Seen, Refusal>,
+    ) -> Answered {
+        let was_told = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
+        // The notice may be of a change that came after the look.
+        let found = if was_told { self.find(node, connection) } else { found };
+        let with_tag = |more: Object, tag: Option<&str>| match tag {
+            Some(tag) if !connection.is_of(&TAG_IS_FLAG) => more.text("tag", tag),
+            Some(_) | None => more,
+        };
+        let seen = match found {
+            Ok(seen) => seen,
+            Err(refusal) => {
+                let outcome = Err(refusal);
+                let more = Object::response(&outcome).number("lastModified", 0);
+                let more = with_tag(more, self.tag.as_deref()).flag("beta", false);
+                return Answered { outcome, more };
+            }
+        };
+        let described = |more: Object| {
+            more.text("encryptedDataKey", &seen.encrypted_data_key())
+                .text("contentType", seen.content_type().as_str())
+                .text("md5", &seen.md5().to_string())
+                .number("lastModified", seen.modified().0)
+        };
+        let is_beta = matches!(seen.rule(), Some(Rule::Beta(_)));
+        if self.is_had(&seen) {
             let outcome = Err(Refusal::new(NOT_MODIFIED, "config not modified"));
-            let more = Object::response(&outcome)
-                .text("encryptedDataKey", &seen.encrypted_data_key())
-                .text("contentType", seen.content_type().as_str())
-                .text("md5", &seen.md5().to_string())
-                .number("lastModified", seen.modified().0);
-            let is_beta = matches!(seen.rule(), Some(Rule::Beta(_)));
-            Answered { outcome, more: more.flag("beta", is_beta) }
+            let more = described(Object::response(&outcome)).flag("beta", is_beta);
+            return Answered { outcome, more };
         }
-        Ok(seen) => {
-            let content = seen.content();
-            let more = Object::response(&Ok(()))
-                .text("content", &String::from_utf8_lossy(&content))
-                .text("encryptedDataKey", &seen.encrypted_data_key())
-                .text("contentType", seen.content_type().as_str())
-                .text("md5", &seen.md5().to_string())
-                .number("lastModified", seen.modified().0);
-            let more = match seen.rule() {
-                Some(Rule::Tag(tag)) if !connection.is_of(&TAG_IS_FLAG) => {
-                    more.text("tag", &encoded(tag))
-                }
-                _ => more,
-            };
-            let is_beta = matches!(seen.rule(), Some(Rule::Beta(_)));
-            Answered { outcome: Ok(()), more: more.flag("beta", is_beta) }
-        }
-        Err(refusal) => {
-            let outcome = Err(refusal);
-            let more = Object::response(&outcome).number("lastModified", 0);
-            let more = match &tag {
-                Some(tag) if !connection.is_of(&TAG_IS_FLAG) => more.text("tag", tag),
-                Some(_) | None => more,
-            };
-            Answered { outcome, more: more.flag("beta", false) }
-        }
-    })
+        let bytes = seen.content();
+        // Nearly all contents are UTF-8, which the strict check finds out in a fraction of the time.
+        let content =
+            str::from_utf8(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes), Cow::Borrowed);
+        let more = described(Object::response(&Ok(())).text("content", &content));
+        let tag = if let Some(Rule::Tag(tag)) = seen.rule() { Some(encoded(tag)) } else { None };
+        Answered { outcome: Ok(()), more: with_tag(more, tag.as_deref()).flag("beta", is_beta) }
+    }
 }
 
 /// `ConfigPublishRequest`

@@ -163,17 +163,19 @@ impl Outbox {
         }
     }
 
-    /// The client listens to a key again, or reads it: it has what it was told of.
-    pub(super) fn acted(&mut self, key: &GroupKey) {
+    /// The client listens to a key again, or reads it: it has what it was told of. Whether there was a notice.
+    pub(super) fn acted(&mut self, key: &GroupKey) -> bool {
         if self.notices.is_empty() {
-            return;
+            return false;
         }
         let topic = Topic::Config(key.clone());
         match self.notices.get_mut(&topic) {
             Some(Notice { stage: PushStage::Sent { acted, .. }, .. }) => *acted = true,
             Some(notice) if notice.told > 0 => drop(self.notices.remove(&topic)),
-            Some(_) | None => {}
+            Some(_) => {}
+            None => return false,
         }
+        true
     }
 
     /// Forgets what is not sent of a key that nobody listens to any more.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Server;
+use super::config::ConfigQuery;
 use super::connection::Connection;
 use super::http2::Message;
 use super::outbox::topic::Module;
@@ -236,34 +237,25 @@ pub(super) async fn answer_to(
         return written(server, kind, Ok(over_rate(server, kind)), Share::default()).await;
     }
     let asker = Asker { server, connection, caller: &caller };
-    let read = match off_thread(body.len(), move || Fields::parse(&body)).await {
+    match off_thread(body.len(), move || Fields::parse(&body)).await {
         Ok(fields) => {
             connection.touch();
-            if matches!(kind, RequestKind::ConfigQuery)
-                && let Some(bytes) = config::large_answer(asker, &fields)
-            {
-                return Box::pin(answer_large(asker, fields, bytes)).await;
-            }
             handle(asker, kind, fields).await
         }
-        Err(why) => Err(why),
-    };
-    written(server, kind, read, Share::default()).await
+        Err(why) => written(server, kind, Err(why), Share::default()).await,
+    }
 }
 
 /// A large content is in memory once for each who reads it, until that one has taken it: beyond a bound the
-/// next waits.
-async fn answer_large(asker: Asker<'_>, fields: Fields, bytes: usize) -> Message {
-    let Asker { server, connection, caller } = asker;
+/// next waits. It is looked up anew after the wait.
+async fn answer_large(asker: Asker<'_>, query: ConfigQuery, bytes: usize) -> Message {
+    let Asker { server, connection, caller: _ } = asker;
     let Some(share) = server.app.answers.wait(bytes, server.app.deadline()).await else {
         return crowded();
     };
-    let own = (server.clone(), Arc::clone(connection), caller.clone());
-    let read = off_thread(bytes, move || {
-        let (server, connection, caller) = &own;
-        config::query(Asker { server, connection, caller }, &fields)
-    });
-    written(server, RequestKind::ConfigQuery, read.await, share).await
+    let (node, connection) = (server.app.node.clone(), Arc::clone(connection));
+    let answer = move || Ok(query.answer(&node, &connection, query.find(&node, &connection)));
+    written(server, RequestKind::ConfigQuery, off_thread(bytes, answer).await, share).await
 }
 
 fn crowded() -> Message {
@@ -305,15 +297,23 @@ async fn written(
     }
 }
 
-async fn handle(
-    asker: Asker<'_>,
-    kind: RequestKind,
-    fields: Fields,
-) -> Result<Answered, Unreadable> {
+async fn handle(asker: Asker<'_>, kind: RequestKind, fields: Fields) -> Message {
+    let Asker { server, connection, caller } = asker;
     // What has to wait gets memory of its own: most requests do not, and what they take stays small.
-    match kind {
+    let answered = match kind {
         RequestKind::Health => Ok(Answered { outcome: Ok(()), more: Object::response(&Ok(())) }),
-        RequestKind::ConfigQuery => config::query(asker, &fields),
+        RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {
+            Ok(query) => {
+                let found = query.find(&server.app.node, connection);
+                let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
+                if bytes > COUNTED_BYTES {
+                    drop(found);
+                    return Box::pin(answer_large(asker, query, bytes)).await;
+                }
+                Ok(query.answer(&server.app.node, connection, found))
+            }
+            Err(why) => Err(why),
+        },
         RequestKind::ConfigPublish => Box::pin(config::publish(asker, fields)).await,
         RequestKind::ConfigRemove => Box::pin(config::remove(asker, &fields)).await,
         RequestKind::ConfigListen => config::listen(asker, &fields),
@@ -330,5 +330,6 @@ async fn handle(
         RequestKind::ServiceQuery => Box::pin(naming::query(asker, &fields)).await,
         RequestKind::ServiceList => Box::pin(naming::list(asker, &fields)).await,
         RequestKind::Lock => Box::pin(lock::operate(asker, &fields)).await,
-    }
+    };
+    written(server, kind, answered, Share::default()).await
 }

@@ -151,7 +151,12 @@ impl Inner {
             let is_there = *id == self.id
                 || self.hello(&told.peer).await.is_ok_and(|reply| reply.node_id == *id);
             if is_there {
-                let text = format!("{id:016x} moved from {held} to {told}");
+                // A backup has no addresses.
+                let text = if held.peer.is_empty() {
+                    format!("{id:016x} is at {told}")
+                } else {
+                    format!("{id:016x} moved from {held} to {told}")
+                };
                 let change = ChangeMembers::SetNodes(BTreeMap::from([(*id, told)]));
                 return Some(Step::new(change, text));
             }

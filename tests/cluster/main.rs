@@ -52,6 +52,7 @@ mod targets;
 mod tls;
 mod tools;
 mod traces;
+mod typed;
 mod unequal;
 mod upgrade;
 mod views;

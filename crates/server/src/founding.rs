@@ -10,6 +10,7 @@ use crate::access::Stance;
 use crate::access::records::Mode;
 use crate::app::App;
 use crate::audit::Actor;
+use crate::config::file;
 use crate::operations::access::{self, Edit, EditError};
 use crate::operations::judging;
 
@@ -111,12 +112,10 @@ fn actor() -> Actor {
 /// Whether this node has made it, and not another one.
 async fn make_first(app: &App, path: &Path) -> Result<bool, EditError> {
     let refused = |why: String| EditError::Refused(format!("{}: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
-    // An editor has ended the line.
-    let password = text.trim_end_matches(['\r', '\n']).trim_start_matches('\u{feff}');
+    let password = file::password(path).map_err(EditError::Refused)?;
     let actor = actor();
     let edit = Edit { deadline: Instant::now() + LIMIT, ..app.edit(&actor) };
-    let done = access::create_first(edit, password);
+    let done = access::create_first(edit, &password);
     let is_first = done.await.map_err(|error| match error {
         EditError::Refused(text) => refused(text),
         EditError::Busy | EditError::Failed(_) => error,

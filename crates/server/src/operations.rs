@@ -22,6 +22,7 @@ pub(crate) mod listen;
 pub(crate) mod listeners;
 pub(crate) mod lock;
 pub(crate) mod logins;
+pub(crate) mod mistyped;
 pub(crate) mod namespace;
 pub(crate) mod naming;
 pub(crate) mod news;

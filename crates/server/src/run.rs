@@ -378,6 +378,12 @@ async fn access_settings(
     };
     let own = || data_dir::own_secret(&config.data_dir).unwrap_or_else(failed);
     let secrets = secret_texts(config);
+    if config.cluster_secret.as_ref().is_some_and(ClusterSecret::has_byte_order_mark) {
+        tracing::warn!(
+            "cluster_secret_file begins with a byte order mark, which is a part of the secret: copy the same file \
+             to all nodes"
+        );
+    }
     if config.token_key.is_some() {
         tracing::warn!(
             "tokens of a Nacos cluster count: take token_key_file out when its clients have logged in here"

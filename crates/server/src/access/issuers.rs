@@ -49,7 +49,7 @@ const LONGEST_SUBJECT: usize = 255;
 /// What stands for the issuer where a directory vouches for somebody.
 pub(crate) const DIRECTORY: &str = "ldap";
 /// The claim that names groups there.
-pub(super) const GROUPS: &str = "groups";
+pub(crate) const GROUPS: &str = "groups";
 
 /// Why a token is not read whose issuer may have new keys.
 pub(super) const NO_KEY: &str = "the token's key is none of its issuer";

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_core::key::PUBLIC_NAMESPACE;
 use quorate_core::kind::cell::{self, CellKey, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
@@ -73,6 +74,9 @@ pub(crate) struct User {
     pub(crate) is_disabled: bool,
 }
 
+/// The letters of actions.
+pub(crate) const ACTIONS: &str = "rwa";
+
 /// Something that may be done.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Permission {
@@ -80,11 +84,52 @@ pub(crate) struct Permission {
     pub(crate) action: String,
 }
 
+impl Permission {
+    /// Whether both have an action on the same resource, however they write it.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let mut actions = other.action.chars();
+        self.parts() == other.parts() && actions.any(|action| self.action.contains(action))
+    }
+
+    /// The namespace, and what follows it.
+    fn parts(&self) -> (&str, &str) {
+        let resource = self.resource.trim();
+        let (namespace, rest) = resource.split_once(':').unwrap_or((resource, ""));
+        (if namespace.is_empty() { PUBLIC_NAMESPACE } else { namespace }, rest)
+    }
+}
+
 /// What those who have it may do.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Role {
     pub(crate) permissions: BTreeSet<Permission>,
+}
+
+impl Role {
+    /// Removes the permission that is written so, as the reference does; false: there is none.
+    pub(crate) fn remove(&mut self, permission: &Permission) -> bool {
+        let Permission { resource, action } = permission;
+        let plain = Permission { resource: resource.trim().to_owned(), action: action.clone() };
+        self.permissions.remove(permission) || self.permissions.remove(&plain)
+    }
+
+    /// The same; where none is written so, takes its actions from those of its resource: `w` leaves `r` of `rw`.
+    pub(crate) fn remove_actions(&mut self, taken: &Permission) -> bool {
+        // A word such as `read` is no list of actions.
+        let is_list = taken.action.chars().all(|letter| ACTIONS.contains(letter));
+        if self.remove(taken) {
+            return true;
+        }
+        let overlaps = |held: &Permission| is_list && held.overlaps(taken);
+        let mut parts: Vec<Permission> = self.permissions.extract_if(.., overlaps).collect();
+        let is_taken = !parts.is_empty();
+        for part in &mut parts {
+            part.action.retain(|action| !taken.action.contains(action));
+        }
+        self.permissions.extend(parts.into_iter().filter(|part| !part.action.is_empty()));
+        is_taken
+    }
 }
 
 /// A token that is used in place of a password. Its cell's lifetime is its own.

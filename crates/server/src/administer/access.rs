@@ -113,14 +113,8 @@ impl AccessTask {
                     return Err("there is no such thing to take away: see what there is with list"
                         .to_owned());
                 }
-                if let Some(roles @ [_, ..]) =
-                    answer["rolesWithoutEffect"].as_array().map(Vec::as_slice)
-                {
-                    let roles: Vec<_> = roles.iter().map(show::text).collect();
-                    complain(&format!(
-                        "the user has not the role {}: nothing comes of it",
-                        roles.join(", ")
-                    ));
+                for warning in answer["warnings"].as_array().into_iter().flatten() {
+                    complain(&show::text(warning));
                 }
                 Ok(match answer["secret"].as_str() {
                     _ if is_json => format!("{answer:#}\n"),
@@ -226,7 +220,7 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
             }));
         }
         AccessListing::Status => {
-            rows.push(row(["mode", &*show::text(&answer["mode"])]));
+            rows.push(row(["mode", answer["mode"].as_str().unwrap_or("not chosen")]));
             rows.push(row(["here", &*show::text(&answer["here"])]));
             for key in ["users", "roles", "tokens"] {
                 rows.push(row([key, &*all(key).len().to_string()]));

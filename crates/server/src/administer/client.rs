@@ -128,7 +128,8 @@ impl Remote {
             let text = saved::read(path.as_ref(), None)?;
             Ok::<_, String>(text.trim().to_owned())
         };
-        let token = token_file.as_ref().map(read).transpose()?.or_else(|| token.clone());
+        let given = || token.as_ref().map(|token| token.trim().to_owned());
+        let token = token_file.as_ref().map(read).transpose()?.or_else(given);
         if token.is_none() && (server.is_here() || server.is_of(data_dir)) {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
             server.renew_key();

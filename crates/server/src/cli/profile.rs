@@ -41,14 +41,15 @@ pub(super) fn chosen(
     let file = variable("QUORATE_PROFILES").map(PathBuf::from);
     let file = file.or_else(|| Some(folder()?.join("quorate/profiles.toml")));
     let chosen = name.cloned().or_else(|| variable("QUORATE_PROFILE"));
-    let text = match file.as_ref().map(std::fs::read_to_string) {
-        Some(Ok(text)) => text,
+    let read = file.as_ref().map(std::fs::read);
+    let shown = file.unwrap_or_default();
+    let text = match read {
+        Some(Ok(bytes)) => crate::config::file::text(&shown, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(format!("{}: {error}", file.unwrap_or_default().display()));
+            return Err(format!("{}: {error}", shown.display()));
         }
         Some(Err(_)) | None => String::new(),
     };
-    let shown = file.unwrap_or_default();
     let mut profiles: BTreeMap<String, Profile> =
         toml::from_str(&text).map_err(|error| format!("{}: {error}", shown.display()))?;
     let Some(profile) = profiles.remove(chosen.as_deref().unwrap_or(DEFAULT)) else {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
+use super::file;
 use super::reader::Reader;
 use crate::access::DirectorySettings;
 use crate::tls::files::trust;
@@ -84,9 +85,8 @@ fn filter(text: &str) -> Result<String, String> {
 }
 
 fn password(path: &str) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
-    let text = text.trim_end_matches(['\r', '\n']);
-    if text.is_empty() { Err(format!("{path} is empty")) } else { Ok(text.to_owned()) }
+    let text = file::password(path.as_ref())?;
+    if text.is_empty() { Err(format!("{path} is empty")) } else { Ok(text) }
 }
 
 #[cfg(test)]

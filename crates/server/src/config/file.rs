@@ -47,10 +47,26 @@ pub(super) fn read(path: &Path) -> FileSettings {
         Ok(bytes) => bytes,
         Err(error) => return refused(format!("--config: {shown} is not readable: {error}")),
     };
-    match decoded(bytes) {
-        Ok(text) => parsed(&text, &shown.to_string()),
-        Err(place) => refused(format!("{shown}{place} is not UTF-8: save it as UTF-8")),
-    }
+    text(path, bytes).map_or_else(refused, |text| parsed(&text, &shown.to_string()))
+}
+
+/// The password in a file, without what editors add.
+///
+/// # Errors
+/// What is wrong with the file, and its path.
+pub(crate) fn password(path: &Path) -> Result<String, String> {
+    let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let text = text(path, bytes)?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// The text of a file with these bytes.
+///
+/// # Errors
+/// It is none; says what to do.
+pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, String> {
+    decoded(bytes)
+        .map_err(|place| format!("{}{place} is not UTF-8: save it as UTF-8", path.display()))
 }
 
 /// A file's text. A byte order mark tells UTF-16 apart, which some editors write.

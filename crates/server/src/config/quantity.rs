@@ -27,7 +27,7 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
     number.checked_mul(factor).filter(|bytes| allowed.contains(bytes)).ok_or_else(refused)
 }
 
-/// A duration: a whole number followed by `ms`, `s`, `m` or `h`, within `allowed`. A number
+/// A duration: a whole number followed by `ms`, `s`, `m`, `h` or `d`, within `allowed`. A number
 /// alone is in seconds.
 ///
 /// # Errors
@@ -43,6 +43,7 @@ pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result
         "" | "s" => number.checked_mul(1000),
         "m" => number.checked_mul(60_000),
         "h" => number.checked_mul(3_600_000),
+        "d" => number.checked_mul(86_400_000),
         _ => None,
     };
     milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(refused)

@@ -16,6 +16,11 @@ impl ClusterSecret {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
+    /// Whether it begins with a byte order mark. That is a part of it: clusters that run must keep their secret.
+    pub(crate) fn has_byte_order_mark(&self) -> bool {
+        encoding_rs::Encoding::for_bom(&self.0).is_some()
+    }
+
     /// As [`Self::read`]; what does not exist is no secret.
     ///
     /// # Errors

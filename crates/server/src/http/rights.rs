@@ -16,16 +16,16 @@ use super::client::{Client, ONLY_HERE};
 use super::response::{PLAIN_JSON, Refused, Response, error_page, json as answer_json};
 use super::users::may_here;
 use super::{body, caller};
-use crate::access::records::{Issuer, Mode, Permission};
+use crate::access::records::{Issuer, Mode, Permission, Role};
 use crate::access::rules::is_understood;
 use crate::access::{Busy, LATELY_MS, RefusalSummary, Stance};
 use crate::app::App;
 use crate::ask::{Question, ask_all, ask_and_count};
 use crate::audit::Actor;
 use crate::clock;
-use crate::operations::access::{self, EditError};
+use crate::operations::access::{self, Edit, EditError};
 use crate::operations::import::{self, Import};
-use crate::operations::{issuers, judging};
+use crate::operations::{issuers, judging, mistyped};
 use crate::text::date::iso8601;
 
 /// What is asked.
@@ -45,7 +45,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const SHOWN: usize = 20;
 /// Asks the list to say when each token was used.
 const WITH_USES: &str = "uses=true";
-/// Refusals of so long ago keep rights from being switched on.
+const NO_SECRET: &str = "the nodes share no secret, so none would take the tokens of another: give \
+                         them a cluster_secret_file first";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
@@ -241,15 +242,13 @@ async fn refusals(app: &App) -> (Vec<RefusalSummary>, usize) {
 
 async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value, EditError> {
     let edit = app.edit(actor);
-    let (mut secret, mut strange) = (None, Vec::new());
+    let (mut secret, mut warnings) = (None, Vec::new());
     // What is to be taken away may have been misspelt.
     let mut is_done = true;
     match wanted {
         AccessChange::Mode { mode, anyway } => {
             if mode == Mode::Enforce && !app.access.has_common_tokens() {
-                let text = "the nodes share no secret, so none would take the tokens of another: give \
-                            them a cluster_secret_file first";
-                return Err(EditError::Refused(text.to_owned()));
+                return Err(EditError::Refused(NO_SECRET.to_owned()));
             }
             if mode == Mode::Enforce && !anyway {
                 check_refusals(app).await?;
@@ -270,25 +269,24 @@ async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value,
         AccessChange::SetDisabled { name, is_disabled } => {
             access::set_disabled(edit, &name, is_disabled).await?;
         }
-        AccessChange::Bind { role, name } => access::bind(edit, &role, &name).await?,
+        AccessChange::Bind { role, name } => {
+            access::bind(edit, &role, &name).await?;
+            warnings.extend(mistyped::given_role(&app.node, &role));
+        }
         AccessChange::Unbind { role, name } => {
             is_done = access::unbind(edit, &role, name.as_deref()).await?;
         }
         AccessChange::Grant { role, resource, action } => {
-            if !is_understood(&resource) {
-                return Err(EditError::Refused(format!(
-                    "{resource} grants nothing: write NAMESPACE:GROUP:config/NAME, with naming or \
-                     lock for config and * for any characters, or cluster/AREA"
-                )));
-            }
-            access::grant(edit, &role, &Permission { resource, action }).await?;
+            warnings = grant(edit, &role, &Permission { resource, action }).await?;
         }
         AccessChange::Revoke { role, resource, action } => {
-            is_done = access::revoke(edit, &role, &Permission { resource, action }).await?;
+            let taken = Permission { resource, action };
+            is_done = access::revoke(edit, &role, &taken, Role::remove_actions).await?;
+            warnings.extend(mistyped::revoked(&app.node, &role, &taken));
         }
         AccessChange::AddToken { name, roles, seconds } => {
             let lifetime = Some(Duration::from_secs(seconds));
-            strange = access::strange_roles(&app.node, &name, &roles.clone().unwrap_or_default());
+            warnings.extend(roles.as_ref().and_then(|it| mistyped::of_token(&app.node, &name, it)));
             secret = Some(access::create_token(edit, &name, roles, lifetime).await?);
         }
         AccessChange::RevokeToken { id } => is_done = access::revoke_token(edit, &id).await?,
@@ -303,17 +301,36 @@ async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value,
             }
             let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes };
             issuers::add(edit, &name, &issuer).await?;
+            warnings
+                .extend(issuer.roles.iter().filter_map(|it| mistyped::given_role(&app.node, it)));
         }
         AccessChange::RemoveIssuer { name } => is_done = issuers::remove(edit, &name).await?,
         AccessChange::Import(wanted) => return Ok(json!(import::import(edit, &wanted).await?)),
     }
     let mut done = json!({"done": is_done, "secret": secret});
-    if !strange.is_empty()
+    if !warnings.is_empty()
         && let Some(done) = done.as_object_mut()
     {
-        done.insert("rolesWithoutEffect".to_owned(), json!(strange));
+        done.insert("warnings".to_owned(), json!(warnings));
     }
     Ok(done)
+}
+
+/// Grants what is understood, and gives what looks mistyped in it.
+async fn grant(
+    edit: Edit<'_>,
+    role: &str,
+    permission: &Permission,
+) -> Result<Vec<String>, EditError> {
+    let resource = &permission.resource;
+    if !is_understood(resource) {
+        return Err(EditError::Refused(format!(
+            "{resource} grants nothing: write NAMESPACE:GROUP:config/NAME, with naming or \
+             lock for config and * for any characters, or cluster/AREA"
+        )));
+    }
+    access::grant(edit, role, permission).await?;
+    Ok(mistyped::granted(edit.node, role, permission))
 }
 
 /// Rights are switched on when nobody would be cut off by it.

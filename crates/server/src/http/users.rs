@@ -14,7 +14,7 @@ use super::envelope::{Code, Dialect, PageRow, Trouble, bare, rest, result, succe
 use super::response::{Response, caused, malformed};
 use super::v1::gone::{self, Compatibility, Switch};
 use super::{body, caller};
-use crate::access::records::Permission;
+use crate::access::records::{Permission, Role};
 use crate::access::tokens::random_text;
 use crate::app::App;
 use crate::operations::Page;
@@ -165,7 +165,7 @@ async fn run(
             "add permission ok!".to_owned()
         }
         UsersOperation::Revoke => {
-            access::revoke(edit, &required("role")?, &permission()?).await?;
+            access::revoke(edit, &required("role")?, &permission()?, Role::remove).await?;
             "delete permission ok!".to_owned()
         }
         UsersOperation::HasPermission => {

@@ -345,7 +345,7 @@ pub(crate) async fn grant(
     let Permission { resource, action } = permission;
     let resource = resource.trim();
     let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
-    let is_action = |letter: char| "rwa".contains(letter);
+    let is_action = |letter: char| records::ACTIONS.contains(letter);
     if action.is_empty() || !action.chars().all(is_action) {
         return refused(format!("action {action:?}: allowed are r, w, a and several of them"));
     }
@@ -365,7 +365,7 @@ pub(crate) async fn grant(
     .await
 }
 
-/// Takes a permission back; false: there is none.
+/// Takes a permission back, by [`Role::remove`] or [`Role::remove_actions`]; false: there is none.
 ///
 /// # Errors
 /// [`EditError`].
@@ -373,6 +373,7 @@ pub(crate) async fn revoke(
     edit: Edit<'_>,
     role: &str,
     permission: &Permission,
+    remove: fn(&mut Role, &Permission) -> bool,
 ) -> Result<bool, EditError> {
     edit.make(
         ("role revoke", &format!("{role}: {} {}", permission.resource, permission.action)),
@@ -380,9 +381,7 @@ pub(crate) async fn revoke(
             let Some((mut held, at)) = held::<Role>(state, &role_cell(role)) else {
                 return Ok((Vec::new(), false));
             };
-            let Permission { resource, action } = permission;
-            let plain = Permission { resource: resource.trim().to_owned(), action: action.clone() };
-            if !held.permissions.remove(permission) && !held.permissions.remove(&plain) {
+            if !remove(&mut held, permission) {
                 return Ok((Vec::new(), false));
             }
             Ok((vec![put(role_cell(role), &held, Some(at))], true))
@@ -427,13 +426,6 @@ pub(crate) async fn revoke_token(edit: Edit<'_>, id: &str) -> Result<bool, EditE
         Ok((writes.into_iter().collect(), cell.is_some()))
     })
     .await
-}
-
-/// Roles that a token is to have and its user has not: it can do nothing by them.
-pub(crate) fn strange_roles(node: &Node, name: &str, roles: &BTreeSet<String>) -> Vec<String> {
-    let user: Option<User> = node.store().look(|state| records::read(state, &user_cell(name)));
-    let held = user.map(|user| user.roles).unwrap_or_default();
-    roles.difference(&held).cloned().collect()
 }
 
 /// All users, roles and API tokens of one moment.

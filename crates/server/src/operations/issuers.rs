@@ -7,7 +7,7 @@ use quorate_raft::node::Node;
 use super::access::{ADMIN_ROLE, Edit, EditError, check_name};
 use super::edit::{refused, removed};
 use super::naming::agreed::put;
-use crate::access::issuers::{DIRECTORY, WebAddress};
+use crate::access::issuers::{DIRECTORY, GROUPS, WebAddress};
 use crate::access::records::{self, Issuer, Role, issuer_cell, role_cell};
 
 /// Entries that there may be.
@@ -32,6 +32,8 @@ fn check(issuer: &Issuer) -> Result<(), EditError> {
         return refused("users of a directory have no audience");
     } else if *is_for_login {
         return refused("users of a directory log in with their password");
+    } else if let Some(name) = claims.keys().find(|it| !["iss", "sub", GROUPS].contains(&&***it)) {
+        return refused(format!("users of a directory have no claim {name}: use sub or {GROUPS}"));
     }
     let audience = Some(audience).filter(|_| url != DIRECTORY);
     let mut texts = audience.into_iter().chain(claims.iter().flat_map(|(name, it)| [name, it]));

@@ -1,0 +1,98 @@
+//! Rights as administrators type them, and secrets as editors save them.
+
+use serde_json::Value;
+
+use crate::harness::{Cluster, Options, quorate_with};
+use crate::rights::{FORBIDDEN, Guarded, PASSWORD, SECRET, config, log_in, operate, run};
+
+/// The permissions of a role, as `role list` has them.
+async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {
+    let all: Value =
+        serde_json::from_str(&run(cluster, &["role", "list", "--json"]).await).unwrap();
+    let role = all["roles"].as_array().unwrap().iter().find(|it| it["name"] == role).unwrap();
+    let text = |it: &Value| ["resource", "action"].map(|key| it[key].as_str().unwrap()).join(" ");
+    role["permissions"].as_array().unwrap().iter().map(text).collect()
+}
+
+#[tokio::test]
+async fn issue_15_actions_are_taken_back_however_they_were_granted() {
+    let guarded = Guarded::start(1).await;
+    let cluster = &guarded.cluster;
+    for (role, granted, taken, left, warning) in [
+        ("part", &["dev:*:* rw"][..], "dev:*:* w", &["dev:*:* r"][..], ""),
+        ("order", &["dev:*:* rw"], "dev:*:* wr", &[], ""),
+        ("two", &["dev:*:* r", "dev:*:* w", "prod:*:* r"], "dev:*:* rw", &["prod:*:* r"], ""),
+        ("public", &[":*:* r"], "public:*:* r", &[], ""),
+        ("twice", &["dev:*:* r", "dev:*:* rw"], "dev:*:* r", &["dev:*:* rw"], "still has"),
+    ] {
+        let change = async |verb, permission: &str| {
+            let (resource, actions) = permission.split_once(' ').unwrap();
+            operate(cluster, &["role", verb, role, resource, actions]).await
+        };
+        for permission in granted {
+            change("grant", permission).await.done();
+        }
+        let done = change("revoke", taken).await;
+        assert!(done.success && done.err.contains(warning), "{role}: {done:?}");
+        assert_eq!(done.err.is_empty(), warning.is_empty(), "{role}: {done:?}");
+        assert_eq!(permissions(cluster, role).await, left);
+    }
+    // The reference's route removes what is written so, and nothing else.
+    let path = "/nacos/v3/auth/permission?role=developer&resource=dev:*:*&action=w";
+    assert_eq!(guarded.ask("nacos", "DELETE", path).await.0, 200);
+    operate(cluster, &["role", "revoke", "developer", "dev:*:*", "write"]).await.refused();
+    assert_eq!(permissions(cluster, "developer").await, ["dev:*:* rw"]);
+
+    run(cluster, &["role", "revoke", "developer", "dev:*:*", "w"]).await;
+    let path = config("dev", "a");
+    guarded.is_refused("dev", "POST", &format!("{path}&content=y"), FORBIDDEN).await;
+    assert_eq!(guarded.ask("dev", "GET", &path).await, (200, "x".to_owned()));
+}
+
+#[tokio::test]
+async fn issue_15_names_that_look_mistyped_are_told() {
+    let guarded = Guarded::start(1).await;
+    for (line, is_done, said) in [
+        ("role bind developer one", true, ""),
+        ("role grant other public:*:* r", true, ""),
+        ("token add dev --expires 90d", true, ""),
+        ("role bind raeder one", true, "role raeder has no permissions"),
+        ("role bind role_admin one", true, "role role_admin is not role ROLE_ADMIN"),
+        ("role bind Reader dev", true, "role Reader is not role reader"),
+        ("role grant Anonymous dev:*:* r", true, "role Anonymous is not role anonymous"),
+        ("role grant other Public:*:* r", true, "namespace Public is not namespace public"),
+        ("token add dev --role other", true, "the user has not the role other"),
+        ("issuer add a --url ldap --claim groups=ops --role typo", true, "typo has no permissions"),
+        ("issuer add b --url ldap --claim group=ops --role other", false, "no claim group: use"),
+    ] {
+        let done = operate(&guarded.cluster, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(done.success == is_done && done.err.contains(said), "{line}: {done:?}");
+        assert_eq!(done.err.is_empty(), said.is_empty(), "{line}: {done:?}");
+    }
+}
+
+/// As PowerShell writes a file.
+fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[tokio::test]
+async fn issue_15_secrets_are_read_as_editors_save_them() {
+    let home = tempfile::tempdir().unwrap();
+    let saved = |name, bytes: Vec<u8>| {
+        std::fs::write(home.path().join(name), bytes).unwrap();
+        home.path().join(name).to_str().unwrap().to_owned()
+    };
+    let options = Options::default()
+        .with("--auth", "enforce")
+        .with("--first-password-file", saved("password", utf16(PASSWORD)))
+        .with("--cluster-secret-file", saved("secret", format!("\u{feff}{SECRET}").into()));
+    let cluster = Cluster::start_with(1, &options).await;
+    let token = log_in(cluster.client(0), "nacos", PASSWORD).await.expect("the administrator");
+    assert!(cluster.nodes()[0].log().contains("cluster_secret_file begins with a byte order mark"));
+
+    let profile = format!("[default]\r\nserver = \"http://{}\"", cluster.client(0).address());
+    let (profiles, token) = (saved("profiles.toml", utf16(&profile)), format!("{token}\r"));
+    let variables = [("QUORATE_PROFILES", &*profiles), ("QUORATE_TOKEN", &token)];
+    assert!(quorate_with(&["user", "list"], &variables, "").await.done().contains("nacos"));
+}

@@ -132,6 +132,30 @@ async fn one_port_takes_plain_connections_and_tls() {
     assert!(Trust::new("other-ca.pem", None, "http/1.1").connect(http).await.is_err());
 }
 
+#[tokio::test]
+async fn an_idle_listener_over_tls_takes_little_memory() {
+    const LISTENERS: u64 = 400;
+    const MOST_BYTES: u64 = 25_000;
+    let all = Cluster::alone(&with_certificate()).await;
+    let (node, trust) = (&all.nodes()[0], Trust::new("ca.pem", None, "h2"));
+    let listener = async |number| {
+        let to = To(trust.clone(), node.grpc());
+        let channel = Endpoint::from_static("http://localhost").connect_with_connector(to).await;
+        let mut client = GrpcClient::set_up_by(channel.unwrap()).await.unwrap();
+        client.listen(&[(&Key::new(format!("key-{number}")), "")]).await.unwrap();
+        client
+    };
+    // The first pays for code that is read from the disk.
+    let mut listeners = vec![listener(0).await];
+    let before = node.resident_bytes();
+    for number in 1..=LISTENERS {
+        listeners.push(listener(number).await);
+    }
+    let each = node.resident_bytes().saturating_sub(before) / LISTENERS;
+    println!("an idle listener over TLS takes {each} bytes");
+    assert!(each <= MOST_BYTES, "{each} bytes");
+}
+
 /// Check 57.
 #[tokio::test]
 async fn where_tls_is_required_plain_connections_are_of_this_machine_alone() {

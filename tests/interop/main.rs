@@ -182,10 +182,10 @@ fn where_rights_count(home: &Path) -> Options {
 }
 
 /// Clients by turns, each against one node where rights count, with an API token for a password. Check 55.
-async fn check_rights(clients: &[Client], subject: Subject) {
+async fn check_rights(subject: Subject) {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let options = where_rights_count(home.path());
-    for client in clients {
+    for client in LOGGING_IN {
         let name = client.name();
         let mut command = match client.command(subject).await {
             Ok(command) => command,
@@ -199,7 +199,9 @@ async fn check_rights(clients: &[Client], subject: Subject) {
         let (server, data) = (format!("http://{address}"), data.to_str().unwrap());
         let reach = ["--server", &server, "--data-dir", data];
         let run = async |words: &[&str]| quorate(&[words, &reach].concat()).await.done();
-        let token = run(&["user", "add", "app", "--admin", "--generate"]).await;
+        let token = run(&["user", "add", "app", "--generate"]).await;
+        run(&["role", "grant", "apps", "*:*:*", "rw"]).await;
+        run(&["role", "bind", "apps", "app"]).await;
         let token = token.trim();
         command.env("CLIENT_USER", "app").env("CLIENT_PASSWORD", token);
         let said = converse(&name, command, &mut cluster).await;
@@ -214,13 +216,30 @@ async fn check_rights(clients: &[Client], subject: Subject) {
     }
 }
 
-/// One of each kind, with credentials where rights count. The others:
-/// `all_clients_at_one_node_where_rights_count`.
+/// Those that log in where rights count.
+const LOGGING_IN: [Client; 10] = [
+    Client::Java("1.4.8"),
+    Client::Java("2.5.1"),
+    Client::Java("3.2.1-2026.03.30"),
+    Client::Java("3.3.0"),
+    Client::Python("1.0.0"),
+    Client::Python("2.0.11"),
+    Client::Python("3.2.0"),
+    Client::Go,
+    Client::Rust,
+    Client::Node,
+];
+
 #[tokio::test]
-#[ignore = "long: four more clients"]
-async fn clients_log_in_with_an_api_token() {
-    let all = [Client::Java("2.5.1"), Client::Python("2.0.11"), Client::Go, Client::Node];
-    check_rights(&all, Subject::Configurations).await;
+#[ignore = "long: all clients"]
+async fn all_clients_have_configurations_where_rights_count() {
+    check_rights(Subject::Configurations).await;
+}
+
+#[tokio::test]
+#[ignore = "long: all clients"]
+async fn all_clients_have_services_where_rights_count() {
+    check_rights(Subject::Services).await;
 }
 
 /// Stands before a node at an address that the certificate of these tests names: HTTP, and gRPC 1000 above.
@@ -348,23 +367,4 @@ async fn clients_do_not_notice_that_tokens_are_signed_with_another_key() {
     let refused = quorate(&[&["audit", "--refused", "--json"], &reach[..]].concat()).await.done();
     let refused: Value = serde_json::from_str(&refused).unwrap();
     assert_eq!(refused["records"], json!([]));
-}
-
-/// Each with its credentials. Not in the ordinary run: it takes as long again.
-#[tokio::test]
-#[ignore = "as long as all the others: cargo test --test interop -- --ignored"]
-async fn all_clients_at_one_node_where_rights_count() {
-    let all = [
-        Client::Java("1.4.8"),
-        Client::Java("2.5.1"),
-        Client::Java("3.2.1-2026.03.30"),
-        Client::Python("1.0.0"),
-        Client::Python("2.0.11"),
-        Client::Python("3.2.0"),
-        Client::Go,
-        Client::Rust,
-        Client::Node,
-    ];
-    check_rights(&all, Subject::Configurations).await;
-    check_rights(&all, Subject::Services).await;
 }

@@ -103,6 +103,8 @@ fn turns(
         // Each has each place equally often.
         windows.rotate_left(number % 3);
         for (found, mode, token) in windows {
+            // Each follows a change of the mode, which leaves the node work: else `off` would often follow none.
+            administer(cluster, "auth", &["observe"])?;
             administer(cluster, "auth", mode)?;
             *found = rate(cluster, dialect, token, options)?;
         }

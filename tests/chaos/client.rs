@@ -95,10 +95,10 @@ async fn ask(client: &Client, number: usize, action: Action) -> Outcome {
         },
         Action::CompareAndSet { expected, value } => {
             let md5 = Md5::of(content(expected).as_bytes()).to_string();
-            match client.publish_cas(&key, &content(value), &md5).await {
-                Ok(answer) if answer.status == 200 => Outcome::Done(Revision(answer.revision())),
-                Ok(answer) if answer.status == 500 && answer.text() == "false" => Outcome::Differed,
-                Ok(_) | Err(_) => Outcome::Unknown,
+            match client.compare_and_set(&key, &content(value), &md5).await {
+                Some(Told::Acknowledged { revision }) => Outcome::Done(Revision(revision)),
+                Some(told @ (Told::Refused(_) | Told::Unknown(_))) => failed(&told),
+                None => Outcome::Differed,
             }
         }
         Action::Read => match client.get(&key, Read::Linearizable).await {

@@ -43,11 +43,12 @@ pub(crate) async fn run(
     if !loses_some {
         println!("SKIP lossy: the kernel's iptables has no statistic match");
     }
+    let kinds = kinds();
     // Each once before any twice.
     let mut waiting: Vec<&str> = Vec::new();
     while begun.elapsed() < length {
         if waiting.is_empty() {
-            waiting = seed.order(KINDS.len()).into_iter().map(|at| KINDS[at]).collect();
+            waiting = seed.order(kinds.len()).into_iter().map(|at| kinds[at]).collect();
         }
         let Some(kind) = waiting.pop() else { continue };
         if kind == "lossy" && !loses_some {
@@ -66,12 +67,22 @@ pub(crate) async fn run(
         }
         one(nodes, kind, victim, hold).await;
         if is_death {
-            world.end_outage().await;
+            println!("         no write for {:.1?}", world.end_outage().await);
         }
         *done.entry(kind).or_insert(0) += 1;
         sleep(Duration::from_millis(300 + u64::try_from(seed.below(1500)).expect("small"))).await;
     }
     done
+}
+
+/// All kinds, or those that `QUORATE_CHAOS_FAULTS` names between commas.
+fn kinds() -> Vec<&'static str> {
+    let Ok(names) = std::env::var("QUORATE_CHAOS_FAULTS") else { return KINDS.to_vec() };
+    let find = |name: &str| {
+        let kind = KINDS.into_iter().find(|kind| *kind == name.trim());
+        kind.unwrap_or_else(|| panic!("no fault {name:?}: there are {KINDS:?}"))
+    };
+    names.split(',').map(find).collect()
 }
 
 async fn leader(nodes: &[Node]) -> Option<usize> {

@@ -63,7 +63,9 @@ pub(crate) struct Gap {
     /// When one was last.
     last: Instant,
     longest: Duration,
-    /// The same since [`World::begin_outage`].
+    /// When a leader died last,
+    death: Instant,
+    /// and the longest time without one since then.
     lately: Duration,
 }
 
@@ -95,23 +97,25 @@ impl World {
         let mut gap = self.gap.lock();
         let quiet = gap.last.elapsed();
         gap.longest = gap.longest.max(quiet);
-        gap.lately = gap.lately.max(quiet);
+        gap.lately = gap.lately.max(quiet.min(gap.death.elapsed()));
         gap.last = Instant::now();
     }
 
-    /// Something happens that keeps writes from being acknowledged for a while.
+    /// A leader dies now. What the fault before has cost until now is not counted as its.
     pub(crate) fn begin_outage(&self) {
-        self.gap.lock().lately = Duration::ZERO;
+        let mut gap = self.gap.lock();
+        (gap.death, gap.lately) = (Instant::now(), Duration::ZERO);
     }
 
     /// The longest time without one since then, once they come again.
-    pub(crate) async fn end_outage(&self) {
+    pub(crate) async fn end_outage(&self) -> Duration {
         wait_until("writes again", READY, async || {
             (self.gap.lock().last.elapsed() < FLOWING).then_some(())
         })
         .await;
         let lately = self.gap.lock().lately;
         self.outages.lock().push(lately);
+        lately
     }
 }
 
@@ -147,7 +151,12 @@ async fn go(length: Duration) {
         news: AtomicU64::new(0),
         lists: AtomicU64::new(0),
         passed: AtomicU64::new(0),
-        gap: Mutex::new(Gap { last: now, longest: Duration::ZERO, lately: Duration::ZERO }),
+        gap: Mutex::new(Gap {
+            last: now,
+            longest: Duration::ZERO,
+            death: now,
+            lately: Duration::ZERO,
+        }),
         outages: Mutex::default(),
         begun: now,
     });
@@ -197,6 +206,9 @@ async fn start(secret: &str) -> Vec<Node> {
     for number in 0..NODES {
         let mut node = Node::new(net::addresses(number), &peers, &options);
         node.set_wrapper(net::wrapper(number));
+        if let Ok(binary) = std::env::var("QUORATE_BINARY") {
+            node.set_binary(&binary);
+        }
         let data = node.data();
         std::fs::create_dir_all(&data).expect("a data directory");
         if number == SMALL_DISK {

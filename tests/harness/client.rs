@@ -178,8 +178,24 @@ impl Client {
 
     /// Publishes if the content's md5 is still this one.
     pub(crate) async fn publish_cas(&self, key: &Key, content: &str, md5: &str) -> Result<Answer> {
+        flat(self.send_cas(key, content, md5).await)
+    }
+
+    /// The same as its writer knows it; `None`: the md5 was another.
+    pub(crate) async fn compare_and_set(
+        &self,
+        key: &Key,
+        content: &str,
+        md5: &str,
+    ) -> Option<Outcome> {
+        let answer = self.send_cas(key, content, md5).await;
+        let differed = answer.as_ref().is_ok_and(|it| it.status == 500 && it.text() == "false");
+        (!differed).then(|| Outcome::of(answer))
+    }
+
+    async fn send_cas(&self, key: &Key, content: &str, md5: &str) -> Result<Answer, NoAnswer> {
         let form = form(key.pairs().into_iter().chain([("content", content)]));
-        flat(self.send(Method::POST, CONFIGS, &[("casMd5", md5)], form).await)
+        self.send(Method::POST, CONFIGS, &[("casMd5", md5)], form).await
     }
 
     pub(crate) async fn remove(&self, key: &Key) -> Outcome {

@@ -4,11 +4,12 @@
 //! The search is Wing and Gong's with Lowe's memory: one operation after the other is put into the
 //! order, and a set of operations with the register they leave is tried once. An operation whose
 //! outcome is unknown may be put anywhere after its call, or nowhere. It is only tried where the next
-//! one would not fit without it: elsewhere it could as well come later, or not at all. Acknowledged
+//! one would not fit without it: elsewhere it could as well come later, or not at all. Nor is an order
+//! followed where another has got as far with only some of its unknown operations. Acknowledged
 //! writes carry their revision and are only tried in its order: that is a promise too, and keeps the
 //! search short.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use quorate_core::time::Revision;
 
@@ -98,10 +99,39 @@ fn holds(placed: &Placed, at: usize) -> bool {
     placed[at / 64] & (1 << (at % 64)) != 0
 }
 
+/// For each set of known operations and the register after it: the orders that got there.
+struct Reached {
+    known: Placed,
+    orders: HashMap<(Placed, Option<Value>), Vec<Placed>>,
+}
+
+impl Reached {
+    fn new(operations: &[Operation], words: usize) -> Self {
+        let mut known = vec![0; words];
+        for at in (0..operations.len()).filter(|at| operations[*at].outcome != Outcome::Unknown) {
+            known[at / 64] |= 1 << (at % 64);
+        }
+        Self { known, orders: HashMap::new() }
+    }
+
+    /// Notes an order; false if another got as far with only some of its unknown operations.
+    fn is_least(&mut self, Order { placed, register, .. }: &Order) -> bool {
+        let known = placed.iter().zip(&self.known).map(|(placed, known)| placed & known).collect();
+        let others = self.orders.entry((known, *register)).or_default();
+        let is_part = |part: &Placed| part.iter().zip(placed).all(|(part, all)| part & !all == 0);
+        let is_least = !others.iter().any(|other| other != placed && is_part(other));
+        if is_least {
+            others.push(placed.clone());
+        }
+        is_least
+    }
+}
+
 /// Looks for an order.
 pub(crate) fn search(operations: &[Operation]) -> Verdict {
     let words = operations.len().div_ceil(64).max(1);
     let mut tried: HashSet<Order> = HashSet::new();
+    let mut reached = Reached::new(operations, words);
     let nothing = Order { placed: vec![0; words], register: None, without_last: None };
     let mut open: Vec<(Order, usize)> = vec![(nothing, 0)];
     let mut longest = (0, None);
@@ -120,6 +150,12 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
             .filter(|at| operations[*at].invoked < bound)
             .filter(|at| operations[*at].outcome.revision().is_none_or(|it| Some(it) == least))
             .collect();
+        // Unknown removals are all alike: one of them is tried.
+        let is_removal = |at: usize| {
+            (operations[at].action, operations[at].outcome) == (Action::Remove, Outcome::Unknown)
+        };
+        let removal = next.iter().copied().find(|at| is_removal(*at));
+        next.retain(|at| !is_removal(*at) || Some(*at) == removal);
         // The stack takes the last one first: those that surely happened, by their return.
         next.sort_by_key(|at| {
             std::cmp::Reverse(operations[*at].returned_surely().unwrap_or(u64::MAX))
@@ -134,7 +170,7 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
             let is_unknown = operations[at].outcome == Outcome::Unknown;
             let without_last = is_unknown.then_some(register);
             let order = Order { placed: more, register: after, without_last };
-            if tried.insert(order.clone()) {
+            if tried.insert(order.clone()) && reached.is_least(&order) {
                 open.push((order, count + 1));
             }
         }
@@ -235,5 +271,22 @@ mod tests {
             matches!(search(&operations), Verdict::Broken { .. }),
             "seen, gone, and seen again"
         );
+    }
+
+    /// A removal lets any compare-and-set fit, and that any removal: there are more such chains than can be tried.
+    #[test]
+    fn issue_18_unknown_writes_that_let_each_other_fit_leave_nothing_undecided() {
+        let unknown = |action| operation(action, 3, 4, Outcome::Unknown);
+        let mut operations = vec![operation(Action::Publish(1), 1, 2, Outcome::Done(Revision(1)))];
+        for value in 10..40 {
+            operations.push(unknown(Action::Remove));
+            operations.push(unknown(Action::CompareAndSet { expected: 99, value }));
+        }
+        for (read, is_good) in [(10, true), (39, true), (77, false)] {
+            let read = operation(Action::Read, 5, 6, Outcome::Value(Some(read)));
+            let verdict = search(&[&operations[..], &[read]].concat());
+            assert_ne!(verdict, Verdict::Undecided);
+            assert_eq!(verdict == Verdict::Linearizable, is_good);
+        }
     }
 }

@@ -1,8 +1,10 @@
 //! Who asked last over a connection. A busy client sends the same token with each request: it is looked up once a
 //! second, and whenever rights change. Credentials end at whole seconds, so none counts longer for this.
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
+use std::net::IpAddr;
+
 use parking_lot::Mutex;
+use subtle::ConstantTimeEq;
 
 use super::{Access, Caller, Credentials, Origin};
 use crate::clock;
@@ -22,10 +24,40 @@ impl std::fmt::Debug for LastCaller {
 }
 
 struct TokenUse {
-    token: Box<str>,
+    /// The token, then what the client calls itself: one piece of memory to fetch.
+    texts: Box<[u8]>,
+    token_bytes: usize,
+    address: IpAddr,
     /// [`Access::changes`] and the seconds since 1970, both read before the caller was judged.
     moment: (u64, u64),
     caller: Caller,
+}
+
+impl TokenUse {
+    fn new(token: &str, origin: Origin<'_>, moment: (u64, u64), caller: Caller) -> Self {
+        let texts = [token.as_bytes(), origin.client.as_bytes()].concat().into();
+        Self { texts, token_bytes: token.len(), address: origin.address, moment, caller }
+    }
+
+    #[inline]
+    fn is_of(&self, token: &str, origin: Origin<'_>) -> bool {
+        let Origin { address, client, is_here } = origin;
+        let (kept_token, kept_client) = self.texts.split_at(self.token_bytes);
+        // Not `==`: comparing an empty text, which has no memory, takes some processors 200 ns.
+        let is_client = kept_client.len() == client.len()
+            && (client.is_empty() || kept_client == client.as_bytes());
+        !is_here && self.address == address && is_client && is_same(kept_token, token.as_bytes())
+    }
+}
+
+/// Compares in a time that does not tell where two tokens differ, sixteen bytes at once.
+#[inline]
+fn is_same(one: &[u8], other: &[u8]) -> bool {
+    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
+    let is_same = words.iter().zip(other_words).fold(rest.ct_eq(other_rest), |is_same, (a, b)| {
+        is_same & u128::from_ne_bytes(*a).ct_eq(&u128::from_ne_bytes(*b))
+    });
+    one.len() == other.len() && is_same.into()
 }
 
 impl Access {
@@ -41,8 +73,7 @@ impl Access {
         let moment = (self.changes(), clock::unix_ms() / 1000);
         if let Some(last) = &*last.0.lock()
             && last.moment == moment
-            && last.caller.judged_as().is_some_and(|(_, was)| was == origin)
-            && verify_slices_are_equal(last.token.as_bytes(), token.as_bytes()).is_ok()
+            && last.is_of(token, origin)
         {
             return Some(last.caller.clone());
         }
@@ -52,8 +83,40 @@ impl Access {
             && caller.is_judged()
             && caller.user().is_some()
             && token.len() + origin.client.len() <= KEPT_BYTES;
-        let used = || TokenUse { token: (**token).into(), moment, caller: caller.clone() };
+        let used = || TokenUse::new(token, origin, moment, caller.clone());
         *last.0.lock() = is_kept.then(used).map(Box::new);
         Some(caller)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_use_is_of_the_same_token_client_and_address_alone() {
+        let origin = Origin { address: [127, 0, 0, 1].into(), client: "java", is_here: false };
+        let token = "0123456789".repeat(4);
+        let used = TokenUse::new(&token, origin, (0, 0), Caller::anybody());
+        assert!(used.is_of(&token, origin));
+        for at in 0..token.len() {
+            let mut other = token.clone();
+            other.replace_range(at..=at, "x");
+            assert!(!used.is_of(&other, origin), "{other}");
+            other.clone_from(&token);
+            other.truncate(at);
+            assert!(!used.is_of(&other, origin), "{other}");
+        }
+        // The same first words and the same rest.
+        assert!(!used.is_of("012345678901234523456789", origin));
+        assert!(!used.is_of(&format!("{token}ja"), Origin { client: "va", ..origin }));
+        for other in [
+            Origin { client: "", ..origin },
+            Origin { client: "jav!", ..origin },
+            Origin { address: [127, 0, 0, 2].into(), ..origin },
+            Origin { is_here: true, ..origin },
+        ] {
+            assert!(!used.is_of(&token, other), "{other:?}");
+        }
     }
 }

@@ -185,6 +185,9 @@ impl From<&str> for Starred {
 
 impl Starred {
     fn covers(&self, text: &str) -> bool {
+        if self.is_any() {
+            return true;
+        }
         let stem = self.text.as_bytes().get(..self.stem).unwrap_or_default();
         // One caller's stems mostly begin alike: their last bytes tell them apart without a call.
         if text.as_bytes().get(..self.stem).map(<[u8]>::last) != Some(stem.last()) {

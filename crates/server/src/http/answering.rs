@@ -1,6 +1,7 @@
 //! What hyper waits for.
 
 use std::convert::Infallible;
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -38,20 +39,28 @@ impl Answering {
     }
 
     /// As [`Self::map`], for what needs the application and the path that was asked. Nearly all answers are there,
-    /// and need no copies.
-    pub(super) fn map_at(
-        self,
+    /// and are changed where they are.
+    #[inline]
+    pub(super) fn change_at(
+        &mut self,
         (app, uri): (&App, &Uri),
-        change: fn(&App, Response, &str) -> Response,
-    ) -> Self {
-        match self.0 {
-            AnswerState::Now(response) => {
-                Self(AnswerState::Now(response.map(|response| change(app, response, uri.path()))))
-            }
-            AnswerState::Later(answer) => {
+        change: fn(&App, &mut Response, &str),
+    ) {
+        match &mut self.0 {
+            AnswerState::Now(None) => {}
+            AnswerState::Now(Some(response)) => change(app, response, uri.path()),
+            AnswerState::Later(_) => {
                 // A copy of the address would keep all that was read with it, for as long as a poll is held.
                 let (app, path) = (app.clone(), uri.path().to_owned());
-                Self::later(async move { change(&app, answer.await, &path) })
+                if let AnswerState::Later(answer) =
+                    mem::replace(&mut self.0, AnswerState::Now(None))
+                {
+                    *self = Self::later(async move {
+                        let mut response = answer.await;
+                        change(&app, &mut response, &path);
+                        response
+                    });
+                }
             }
         }
     }

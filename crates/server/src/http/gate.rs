@@ -210,6 +210,7 @@ fn of_form<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
 }
 
 /// Lets a caller in to a route, or not.
+#[inline]
 fn admit<B>(
     app: &App,
     peer: IpAddr,
@@ -226,7 +227,11 @@ where
         Ok(caller) if need != Need::Open && !app.rates.admits_user(&caller) => {
             dispatch::now(app, route, over_rate(app))
         }
-        Ok(caller) => serve(app, (peer, caller), route, request).map_at((app, &uri), written),
+        Ok(caller) => {
+            let mut answering = serve(app, (peer, caller), route, request);
+            answering.change_at((app, &uri), write_denial);
+            answering
+        }
         Err(denied) => {
             let mut refused = page(app, &denied, uri.path());
             if app.is_crowded() {
@@ -238,6 +243,7 @@ where
 }
 
 /// Answers, and notes what operators do.
+#[inline]
 fn serve<B>(
     app: &App,
     (peer, caller): (IpAddr, Caller),
@@ -279,9 +285,8 @@ fn page(app: &App, denied: &Denied, path: &str) -> Response {
 
 /// Writes what a dialect has said of a key that its caller may not have.
 #[inline]
-fn written(app: &App, mut response: Response, path: &str) -> Response {
-    match response.extensions_mut().remove::<Denied>() {
-        Some(denied) => page(app, &denied, path),
-        None => response,
+fn write_denial(app: &App, response: &mut Response, path: &str) {
+    if let Some(denied) = response.extensions_mut().remove::<Denied>() {
+        *response = page(app, &denied, path);
     }
 }

@@ -18,6 +18,8 @@ use crate::wire::RecordError;
 
 /// Longest header block: members are some kilobytes.
 const MAX_HEAD_BYTES: usize = 16 * 1024 * 1024;
+/// Longest block of rows. Releases up to 0.2 let a row's length, four bytes at most, run over a block's end.
+const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
 
 /// Reads and verifies a whole file. Blocks. Memory: the state, one block and one row; what history
 /// records keep goes to a file without a name beside it, where one can be made.
@@ -79,7 +81,7 @@ pub fn fuzz_block(bytes: &[u8]) {
         drop(builder.finish(&info.head.store_header));
     }
     if let Ok(mut reader) = Reader::new(bytes, path)
-        && let Ok(Some(data)) = reader.block(BLOCK_BYTES)
+        && let Ok(Some(data)) = reader.block(MAX_BLOCK_BYTES)
     {
         let mut rows = Rows::default();
         let mut builder = StateBuilder::default();
@@ -196,7 +198,7 @@ impl<'a, R: Read> Reader<'a, R> {
     ) -> Result<(DumpInfo, u64), DumpError> {
         let head = self.head()?;
         let mut rows = Rows::default();
-        while let Some(data) = self.block(BLOCK_BYTES)? {
+        while let Some(data) = self.block(MAX_BLOCK_BYTES)? {
             rows.feed(&data, &mut take).map_err(|what| self.corrupt(what))?;
         }
         let end = self.began;

@@ -5,7 +5,9 @@ use std::fs;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{DumpError, END_MAGIC, finish_rename, fuzz_block, head, read, verify, write};
+use super::{
+    BLOCK_BYTES, DumpError, END_MAGIC, finish_rename, fuzz_block, head, read, verify, write,
+};
 use crate::removal;
 use crate::store::State;
 use crate::store::disk::sample::{assert_same, command, fed, noise, publish};
@@ -159,4 +161,52 @@ fn a_full_disk_is_an_error() {
     assert!(matches!(write(&small(), 1, &path, |_| Ok(())), Err(DumpError::Io { .. })));
     removal::clear(home.path(), &mut || Ok(())).unwrap();
     assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
+}
+
+/// Two configurations. The row of the second, which has so much content, begins `room` bytes before the end of the
+/// first block.
+fn at_the_end_of_a_block(room: usize, content_bytes: usize) -> State {
+    let content = |bytes| Bytes::from(vec![b'x'; bytes]);
+    let state = |bytes| fed(vec![publish(1, content(bytes)), publish(2, content(content_bytes))]);
+    let first_row = |state: &State| {
+        let bytes = state.rows().next().unwrap().unwrap().len();
+        prost::length_delimiter_len(bytes) + bytes
+    };
+    let around = first_row(&state(BLOCK_BYTES / 2)) - BLOCK_BYTES / 2;
+    let state = state(BLOCK_BYTES - room - around);
+    assert_eq!(first_row(&state), BLOCK_BYTES - room);
+    state
+}
+
+/// Bytes of the longest block of a file, unpacked.
+fn longest_block(file: &[u8]) -> usize {
+    let (mut rest, mut longest) = (&file[12..], 0);
+    while let length @ 1.. = u32::from_le_bytes(rest[..4].try_into().unwrap()) as usize {
+        let (data, is_packed) = (&rest[9..9 + length], rest[8] == 1);
+        longest =
+            longest.max(if is_packed { zstd::decode_all(data).unwrap().len() } else { length });
+        rest = &rest[9 + length..];
+    }
+    longest
+}
+
+/// Readers of earlier releases take no longer ones.
+#[test]
+fn issue_18_no_block_is_too_long_wherever_a_row_begins() {
+    // Rows whose lengths take two, three and four bytes.
+    for content_bytes in [200, 20_000, 2 << 20] {
+        for room in 0..6 {
+            let state = at_the_end_of_a_block(room, content_bytes);
+            let file = dumped(&state);
+            assert!(longest_block(&file) <= BLOCK_BYTES, "{room}, {content_bytes}");
+            assert_same(&reading(&file).unwrap(), &state);
+        }
+    }
+}
+
+#[test]
+fn issue_18_a_block_that_an_earlier_release_made_too_long_is_read() {
+    let file = include_bytes!("../../../../../tests/fixtures/records/long-block.snap");
+    assert_eq!(longest_block(file), BLOCK_BYTES + 3);
+    assert_same(&reading(file).unwrap(), &at_the_end_of_a_block(1, 2 << 20));
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
-use prost::encoding::encode_varint;
+use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::{BLOCK_BYTES, DumpError, DumpHead, DumpInfo, END_MAGIC, MAGIC, State, VERSION, block};
 use crate::crash;
@@ -101,6 +101,9 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
     }
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
+        if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {
+            self.full_block()?;
+        }
         encode_varint(row.len() as u64, &mut self.rows);
         let mut rest: &[u8] = row;
         loop {

@@ -41,6 +41,20 @@ pub enum Published {
     Gone(Box<[Place]>),
 }
 
+impl Published {
+    /// Bytes of addresses and metadata: all else is short.
+    fn text_bytes(&self) -> usize {
+        let of_instance = |instance: &Instance| {
+            let metadata = instance.metadata.iter().map(|(name, value)| name.len() + value.len());
+            instance.ip.len() + metadata.sum::<usize>()
+        };
+        match self {
+            Self::Live(instances) => instances.iter().map(of_instance).sum(),
+            Self::Gone(places) => places.iter().map(|place| place.ip.len()).sum(),
+        }
+    }
+}
+
 /// What a client said of a service. It never changes: a newer one takes its place, in its set and in
 /// its service, which share it.
 #[derive(Debug, PartialEq)]

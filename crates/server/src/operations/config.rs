@@ -352,6 +352,8 @@ pub(crate) fn done(reply: Reply, subject: Subject) -> Result<Reply, Failure> {
 /// [`Failure::FieldTooLong`], [`Failure::FieldDoesNotFit`].
 pub(crate) fn check_fields(describe: &Describe, writer: &Writer) -> Result<(), Failure> {
     const TAGS: usize = 5;
+    /// Of all of them as they are stored, with their commas.
+    const TAGS_UNITS: usize = 1024;
     let Describe {
         app,
         tags,
@@ -362,12 +364,14 @@ pub(crate) fn check_fields(describe: &Describe, writer: &Writer) -> Result<(), F
         encrypted_data_key,
         keeps_type: _,
     } = describe;
+    let all_tags = tags.as_deref().unwrap_or_default();
     // Empty pieces at the end do not count.
-    let tags = || tags.as_deref().unwrap_or_default().trim_end_matches(',').split(',');
+    let tags = || all_tags.trim_end_matches(',').split(',');
     if tags().count() > TAGS {
         return Err(Failure::FieldTooLong(format!("too much config_tags, over {TAGS}")));
     }
     let described = [
+        ("config_tags", all_tags, TAGS_UNITS),
         ("desc", description.as_str(), 128),
         ("use", used_for, 32),
         ("effect", effect, 32),
@@ -417,7 +421,8 @@ mod tests {
                 .map(|failure| failure.status().as_u16())
         };
         type Change = fn(&mut Describe, String);
-        let fields: [(Change, usize, u16); 7] = [
+        let fields: [(Change, usize, u16); 8] = [
+            (|it, text| it.tags = Some(text.replace('x', ",")), 1024, 400),
             (|it, text| it.tags = Some(text), 64, 400),
             (|it, text| it.description = text, 128, 400),
             (|it, text| it.used_for = text, 32, 400),

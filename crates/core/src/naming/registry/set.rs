@@ -14,9 +14,10 @@ use super::{Contents, Published, Registration, Registry, Written};
 
 /// Records in one delta: some 500 KB.
 const DELTA_RECORDS: usize = 2000;
-/// Instances after which a delta ends: one record may have many, each of up to some 4 KB, and a
-/// message between nodes has 64 MiB at most.
+/// Instances after which a delta ends: one record may have many.
 const DELTA_INSTANCES: usize = 2000;
+/// Bytes of their texts after which it ends: a message between nodes has 64 MiB at most.
+const DELTA_TEXT_BYTES: usize = 4 << 20;
 
 /// A node's set since one of its starts.
 #[derive(
@@ -186,10 +187,13 @@ impl Contents {
         let set = self.sets.get(&id)?;
         // An older copy may have records of which nothing is known any more: its digest tells.
         let since = if since > set.version { 0 } else { since };
-        let (mut records, mut instances) = (Vec::new(), 0);
+        let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
         let mut is_last = true;
         for record in set.by_version.range(since + 1..).map(|(_, record)| record) {
-            if records.len() >= DELTA_RECORDS || instances >= DELTA_INSTANCES {
+            if records.len() >= DELTA_RECORDS
+                || instances >= DELTA_INSTANCES
+                || bytes >= DELTA_TEXT_BYTES
+            {
                 is_last = false;
                 break;
             }
@@ -197,6 +201,7 @@ impl Contents {
                 Published::Live(instances) => instances.len(),
                 Published::Gone(places) => places.len(),
             };
+            bytes += record.published.text_bytes();
             records.push(Arc::clone(record));
         }
         let last = records.last().map_or(since, |record| record.version);

@@ -154,3 +154,38 @@ fn instance_from_wire(instance: generated::Instance) -> Result<Instance, RecordE
         id,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::naming::Registry;
+    use crate::time::WallClock;
+
+    /// Else a node that starts would ask for ever for one that no message can carry.
+    #[test]
+    fn issue_18_deltas_of_instances_with_much_metadata_stay_small() {
+        let registry = Registry::new(1, 1, WallClock::new(|| 0));
+        let service = ServiceKey::new("public", "G", "s").unwrap();
+        let metadata: Metadata = [("a", &*"字".repeat(16_000))].into_iter().collect();
+        for port in 0..300 {
+            let instance = Instance {
+                ip: "1.1.1.1".into(),
+                port,
+                cluster: None,
+                weight: 1.0,
+                enabled: true,
+                healthy: true,
+                metadata: metadata.clone(),
+                id: InstanceId::Absent,
+            };
+            let client = ClientId::of_address("1.1.1.1", port);
+            registry.register(&service, &client, [instance].into(), Instant::now());
+        }
+        let parts = registry.parts();
+        assert_eq!(parts.iter().map(|part| part.records.len()).sum::<usize>(), 300);
+        let longest = parts.iter().map(|part| part.encode().len()).max().unwrap();
+        assert!(longest < 5 << 20, "{longest}");
+    }
+}

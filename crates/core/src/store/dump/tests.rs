@@ -6,7 +6,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    BLOCK_BYTES, DumpError, END_MAGIC, finish_rename, fuzz_block, head, read, verify, write,
+    BLOCK_BYTES, DumpError, END_MAGIC, MAX_ROW_BYTES, finish_rename, fuzz_block, head, read,
+    verify, write,
 };
 use crate::removal;
 use crate::store::State;
@@ -209,4 +210,12 @@ fn issue_18_a_block_that_an_earlier_release_made_too_long_is_read() {
     let file = include_bytes!("../../../../../tests/fixtures/records/long-block.snap");
     assert_eq!(longest_block(file), BLOCK_BYTES + 3);
     assert_same(&reading(file).unwrap(), &at_the_end_of_a_block(1, 2 << 20));
+}
+
+#[test]
+fn issue_18_a_row_that_could_not_be_read_is_not_written() {
+    let state = fed(vec![publish(1, Bytes::from(vec![b'x'; MAX_ROW_BYTES]))]);
+    let home = tempfile::tempdir().unwrap();
+    let written = write(&state, 1, &home.path().join("a.snap"), |_| Ok(()));
+    assert!(matches!(written, Err(DumpError::Io { .. })), "{written:?}");
 }

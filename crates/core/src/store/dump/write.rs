@@ -8,7 +8,10 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::{BLOCK_BYTES, DumpError, DumpHead, DumpInfo, END_MAGIC, MAGIC, State, VERSION, block};
+use super::{
+    BLOCK_BYTES, DumpError, DumpHead, DumpInfo, END_MAGIC, MAGIC, MAX_ROW_BYTES, State, VERSION,
+    block,
+};
 use crate::crash;
 use crate::files::patiently;
 use crate::removal::discard;
@@ -101,6 +104,10 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
     }
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
+        if row.len() > MAX_ROW_BYTES {
+            // No snapshot is better than one that cannot be read: the log is kept.
+            return Err(io::Error::other(format!("a row of {} bytes is too long", row.len())));
+        }
         if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {
             self.full_block()?;
         }

@@ -50,7 +50,7 @@ impl Line {
         request: Request<Full<Bytes>>,
     ) -> hyper::Result<(Answer, Option<Self>)> {
         let Self { address, mut sender, mut connection } = self;
-        let (answer, is_over) = {
+        let (answer, kept) = {
             let mut answered = pin!(async {
                 let response = sender.send_request(request).await?;
                 let status = response.status().as_u16();
@@ -61,13 +61,44 @@ impl Line {
             });
             // It may end before its last answer is looked at.
             tokio::select! {
-                answer = &mut answered => (answer?, false),
+                answer = &mut answered => (answer?, Some(connection)),
                 ended = &mut connection => {
                     ended?;
-                    (answered.await?, true)
+                    // A request that it has not sent fails only with its drop.
+                    drop(connection);
+                    (answered.await?, None)
                 }
             }
         };
-        Ok((answer, (!is_over).then_some(Self { address, sender, connection })))
+        Ok((answer, kept.map(|connection| Self { address, sender, connection })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    use super::*;
+
+    /// As when a node stops right after an answer.
+    #[tokio::test(start_paused = true)]
+    async fn issue_13_a_request_fails_at_once_when_its_connection_has_just_ended() {
+        // Which of request and connection is looked at first is drawn by lot.
+        for _ in 0..40 {
+            let (near, mut far) = duplex(1024);
+            let line = Line::new(String::new(), near).await.unwrap();
+            let answer = async {
+                assert_ne!(far.read(&mut [0; 1024]).await.unwrap(), 0);
+                far.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+            };
+            let (asked, ()) = tokio::join!(line.ask(Request::default()), answer);
+            let mut line = asked.unwrap().1.expect("it is kept");
+            assert!(line.is_open().await);
+            drop(far);
+            let asked = tokio::time::timeout(Duration::from_secs(1), line.ask(Request::default()));
+            assert!(asked.await.expect("no wait").is_err());
+        }
     }
 }

@@ -105,7 +105,7 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
         if row.len() > MAX_ROW_BYTES {
-            // No snapshot is better than one that cannot be read: the log is kept.
+            // No reader would take it. A snapshot that fails keeps the log from being purged.
             return Err(io::Error::other(format!("a row of {} bytes is too long", row.len())));
         }
         if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {

@@ -82,7 +82,7 @@ pub(super) async fn operate(asker: Asker<'_>, fields: &Fields) -> Result<Answere
         if let Some(kind) = owned {
             let owner = owner.as_deref().and_then(Owner::parse);
             let owner = owner.ok_or_else(|| refused("owner is illegal."))?;
-            let asked = Asked { server, connection, name: &name, kind, owner: &owner };
+            let asked = OwnedLockRequest { server, connection, name: &name, kind, owner: &owner };
             return asked.operate(&operation, (time, wait)).await;
         }
         match operation.as_str() {
@@ -132,7 +132,7 @@ fn read_time(time: Option<String>) -> Result<Duration, Refusal> {
 }
 
 /// A request for a lock with an owner.
-struct Asked<'a> {
+struct OwnedLockRequest<'a> {
     server: &'a Server,
     connection: &'a Arc<Connection>,
     name: &'a Allowed<Write, LockName>,
@@ -140,7 +140,7 @@ struct Asked<'a> {
     owner: &'a Owner,
 }
 
-impl Asked<'_> {
+impl OwnedLockRequest<'_> {
     async fn operate(
         &self,
         operation: &str,

@@ -8,13 +8,16 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::kind::config::ConfigDatum;
 use quorate_core::kind::gray::{Labels, Rule, Standing};
-use quorate_core::store::Seen;
+use quorate_core::store::{Seen, State};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::listeners::{Awaited, Reached, Wait};
-pub(crate) use super::requests::{PublishRequest, described, items, read_described, rule};
+pub(crate) use super::requests::{
+    PublishRequest, archived, cloned, described, items, read_described, rule, unarchived,
+};
+use super::rewrite::compare_and_set;
 use super::{capacity, validation};
 use crate::access::{Allowed, LONGEST_WRITER, Read, Write};
 use crate::failure::{Failure, Subject};
@@ -199,7 +202,7 @@ pub(crate) async fn describe_anew(
     (tags, description): (Option<String>, Option<String>),
     writer: Writer,
     deadline: Instant,
-) -> Result<Reply, Failure> {
+) -> Result<(), Failure> {
     let wanted = Describe {
         tags: tags.clone(),
         description: description.clone().unwrap_or_default(),
@@ -208,28 +211,22 @@ pub(crate) async fn describe_anew(
     check_fields(&wanted, &writer)?;
     // It may have been published at another node just now.
     node.read_barrier(deadline).await.map_err(Failure::Read)?;
-    loop {
-        let Some(datum) = node.store().config(key).0 else {
-            let revision = node.store().revision();
-            return Err(Failure::Absent { part: 1, revision });
+    let decide = |state: &State| {
+        let Some(datum) = state.config(key) else {
+            return Err(Failure::Absent { part: 1, revision: node.store().revision() });
         };
-        let held = described(&datum);
+        let held = described(datum);
         let description = description.clone().unwrap_or(held.description);
         let request = PublishRequest {
             describe: Describe { app: None, tags: tags.clone(), description, ..held },
             expected: Some(ExpectedMd5::Digest(datum.md5())),
             presence: Presence::Old,
-            ..PublishRequest::copy_of(key.clone(), &datum, writer.clone())
+            ..PublishRequest::copy_of(key.clone(), datum, writer.clone())
         };
         // What was published already need not pass the checks of today.
-        match propose(node, Subject::Config(GroupKey::clone(key)), request.into_command(), deadline)
-            .await
-        {
-            // Somebody published meanwhile, and this node has applied it.
-            Err(Failure::CasMismatch { .. }) if Instant::now() < deadline => {}
-            published => return published,
-        }
-    }
+        Ok((Some(request.into_command()), ()))
+    };
+    compare_and_set(node, Subject::Config(GroupKey::clone(key)), deadline, decide).await.map(drop)
 }
 
 /// What a release may be called that somebody names by `tag`: by its whole name, or by the tag that it is for.

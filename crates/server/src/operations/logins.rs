@@ -17,6 +17,7 @@ use super::access::lasting;
 use super::config::propose;
 use super::edit::{Edit, held, removed};
 use super::naming::agreed::put;
+use super::rewrite::{is_late, rewrite};
 use crate::access::records::{self, Login, RefreshToken, login_cell, refresh_token_cell};
 use crate::access::tokens::random_id;
 use crate::access::{Access, IssuerLogin, Later, Silences};
@@ -36,30 +37,25 @@ pub(crate) async fn begin(edit: Edit<'_>, arrived: &IssuerLogin) -> Option<Strin
     let Edit { node, access, deadline, actor: _ } = edit;
     let person = arrived.person();
     let (key, asked_by) = (login_cell(&person), refresh_token_cell(&person));
-    loop {
-        let (now, ttl) = (node.steady_time(), access.token_ttl());
-        let (before, life_ms) =
-            node.store().look(|state| (held::<Login>(state, &key), life_ms(state, &key, now, ttl)));
-        let (before, at) = before.unzip();
-        let (login, token) = access.login_of(arrived, before)?;
+    // The same person may log in elsewhere at this moment.
+    let written = rewrite(node, Subject::Access, deadline, |state| {
+        let life_ms = life_ms(state, &key, node.steady_time(), access.token_ttl());
+        let (before, at) = held::<Login>(state, &key).unzip();
+        let Some((login, token)) = access.login_of(arrived, before) else {
+            return Ok((Vec::new(), None));
+        };
         // The newest login brings the newest token, whatever the issuer has answered meanwhile.
         let token = CellWrite { expected: Expected::Any, ..put(asked_by.clone(), &token, None) };
         let writes = [put(key.clone(), &login, at), token];
-        let writes = writes.map(|write| lasting(write, Some(life_ms)));
-        match write(node, writes.into(), deadline).await {
-            Ok(()) => return Some(login.id),
-            // The same person logs in elsewhere at this moment.
-            Err(failure) if is_late(&failure) && Instant::now() < deadline => {}
-            Err(failure) => {
-                tracing::warn!(%failure, "an issuer will not be asked again about who has logged in");
-                return None;
-            }
+        Ok::<_, Failure>((writes.map(|write| lasting(write, Some(life_ms))).into(), Some(login.id)))
+    });
+    match written.await {
+        Ok((id, _)) => id,
+        Err(failure) => {
+            tracing::warn!(%failure, "an issuer will not be asked again about who has logged in");
+            None
         }
     }
-}
-
-const fn is_late(failure: &Failure) -> bool {
-    matches!(failure, Failure::CasMismatch { .. } | Failure::Exists { .. } | Failure::Absent { .. })
 }
 
 /// For how long a cell counts yet, in milliseconds.

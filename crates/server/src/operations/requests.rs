@@ -10,6 +10,7 @@ use quorate_core::kind::config::ConfigDatum;
 use quorate_core::kind::gray::Rule;
 
 use crate::access::{Allowed, Write};
+use crate::archive::Item;
 
 /// A publish whose key and content were checked.
 #[derive(Debug, PartialEq, Eq)]
@@ -137,6 +138,35 @@ pub(crate) fn described(datum: &ConfigDatum) -> Describe {
         encrypted_data_key: detail.encrypted_data_key,
         keeps_type: false,
     }
+}
+
+/// What a clone keeps of it: not the tags, nor use, effect and schema.
+pub(crate) fn cloned(datum: &ConfigDatum) -> Describe {
+    let (used_for, effect, schema) = Default::default();
+    Describe { tags: None, used_for, effect, schema, ..described(datum) }
+}
+
+/// A configuration as an archive has it.
+pub(crate) fn archived(key: &GroupKey, datum: &ConfigDatum) -> Item {
+    let Describe { app, tags, description, encrypted_data_key, .. } = described(datum);
+    Item {
+        group: key.group().to_owned(),
+        data_id: key.data_id().to_owned(),
+        content: datum.content(),
+        kind: datum.content_type().as_str().to_owned(),
+        app,
+        tags,
+        description,
+        encrypted_data_key,
+    }
+}
+
+/// The content that an archive has of a configuration, with its type and what is said of it.
+pub(crate) fn unarchived(item: Item) -> (Bytes, ContentType, Describe) {
+    let Item { group: _, data_id: _, content, kind, app, tags, description, encrypted_data_key } =
+        item;
+    let describe = Describe { app, tags, description, encrypted_data_key, ..Describe::default() };
+    (content, ContentType::parse_or_text(&kind), describe)
 }
 
 /// The type that a publish says, if it says one that there is, and its descriptive fields. `text` gives what was

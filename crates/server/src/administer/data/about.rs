@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::Live;
 use super::name::Name;
+use crate::archive::Item;
 
 /// What is said of a content. What is absent stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,19 @@ impl About {
             effect: said("effect"),
             schema: said("schema"),
             encrypted_data_key: said("encryptedDataKey"),
+        }
+    }
+
+    /// The same of one in an archive.
+    pub(super) fn of_archived(item: Item) -> Self {
+        let said = |text: String| Some(text).filter(|text| !text.is_empty());
+        Self {
+            content_type: said(item.kind).filter(|it| it != type_of(&item.data_id)),
+            description: said(item.description),
+            tags: item.tags,
+            app: item.app,
+            encrypted_data_key: said(item.encrypted_data_key),
+            ..Self::default()
         }
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use super::about::{About, type_of};
+use super::about::About;
 use super::folder::Folder;
 use super::name::{GROUP, Name};
 use super::saved;
@@ -83,18 +83,9 @@ fn of_archive(bytes: &[u8], namespace: &str) -> Result<ExportedFiles, String> {
         return Err("it is no archive of a console, or an empty one".to_owned());
     }
     let read = |item: archive::Item| {
-        let said = |text: String| Some(text).filter(|text| !text.is_empty());
         let name = Name::new(namespace, &item.group, &item.data_id);
-        let about = About {
-            content_type: said(item.kind).filter(|it| it != type_of(&item.data_id)),
-            description: said(item.description),
-            tags: item.tags,
-            app: item.app,
-            encrypted_data_key: said(item.encrypted_data_key),
-            ..About::default()
-        };
         // Nothing is lost: what is no UTF-8 was refused by its name.
-        (name, (String::from_utf8_lossy(&item.content).into_owned(), about))
+        (name, (String::from_utf8_lossy(&item.content).into_owned(), About::of_archived(item)))
     };
     Ok(items.into_iter().map(read).collect())
 }

@@ -58,7 +58,7 @@ pub(super) fn about(from: &Live, to: &Live, name: &Name) -> About {
         r#use: ours.r#use.or(theirs.r#use),
         effect: ours.effect.or(theirs.effect),
         schema: ours.schema.or(theirs.schema),
-        encrypted_data_key: ours.encrypted_data_key,
+        ..ours
     }
 }
 

@@ -151,7 +151,7 @@ pub(super) async fn describe_anew(request: ManageRequest) -> Result<Response, Tr
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
     match config::describe_anew(node, &key, (tags, description), writer, deadline).await {
-        Ok(_) => Ok(success(true)),
+        Ok(()) => Ok(success(true)),
         Err(Failure::Absent { .. }) => {
             Err(Trouble::not_found("Config not exist, please publish Config first."))
         }

@@ -16,7 +16,7 @@ use super::config::{walk, within};
 use crate::access::{Allowed, Write};
 use crate::budget::Share;
 use crate::operations::bulk::{self, Broken, BulkOutcome, Policy};
-use crate::operations::config::{PublishRequest, check_fields, described, items};
+use crate::operations::config::{PublishRequest, check_fields, cloned, items};
 use crate::operations::namespace;
 use crate::operations::search::{self, SearchHit};
 use crate::operations::waited::IsWaited;
@@ -246,9 +246,8 @@ fn copy_of(
     writer: Writer,
     policy: Policy,
 ) -> PublishRequest {
-    let Describe { app, description, encrypted_data_key, .. } = described(datum);
     PublishRequest {
-        describe: Describe { app, description, encrypted_data_key, ..Describe::default() },
+        describe: cloned(datum),
         presence: policy.presence(),
         cause: Cause::Clone,
         ..PublishRequest::copy_of(key, datum, writer)

@@ -24,6 +24,11 @@ pub(crate) fn routes() -> Vec<(String, String, String)> {
     .collect()
 }
 
+/// A path of that list, which may have a parameter already, with more of them.
+pub(crate) fn with_query(path: &str, query: &str) -> String {
+    format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' })
+}
+
 #[tokio::test]
 async fn whatever_the_route_its_caller_is_judged() {
     let guarded = Guarded::start(1).await;
@@ -74,7 +79,7 @@ async fn nobody_reaches_what_is_of_others(guarded: &Guarded) {
     }
     let mut refused = 0;
     for (method, path, need) in routes() {
-        let (status, text) = guarded.ask("one", &method, &format!("{path}?{OF_DEV}")).await;
+        let (status, text) = guarded.ask("one", &method, &with_query(&path, OF_DEV)).await;
         if status == 403 && text.contains(FORBIDDEN) {
             refused += 1;
             continue;

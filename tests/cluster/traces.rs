@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::harness::{Cluster, GrpcClient, Options, READY, quorate, wait_until};
 use crate::rights::{FORBIDDEN, Guarded, PASSWORD, SECRET, config, log_in, operate, run};
-use crate::routes::routes;
+use crate::routes::{routes, with_query};
 use crate::secret::secret_file;
 
 /// Passwords that somebody tries, sets, and has.
@@ -165,7 +165,7 @@ async fn use_all(guarded: &Guarded, token: &str) -> Vec<(String, String)> {
         for more in
             ["", "&dataId=a&group=g&groupName=g&tenant=dev&namespaceId=dev&serviceName=s&%zz"]
         {
-            let query = format!("{path}?{secrets}{more}");
+            let query = with_query(&path, &format!("{secrets}{more}"));
             let answer = client.call(&method, &query).await.unwrap();
             answers.push((
                 format!("{method} {path}?{more}"),

@@ -32,8 +32,9 @@ fn proofs_are_made_by_judging_a_caller() {
     assert_eq!(found, known.collect());
 }
 
-/// Check 60: a route that is added does not compile before it is said what it needs. The compiler wants each
-/// variant, and clippy, whose warnings are errors in the gate, takes no wildcard in place of them.
+/// Check 60: a route that is added does not compile before it is said what it needs. A row of the table cannot
+/// leave its need out. For gRPC the compiler wants each variant, and clippy, whose warnings are errors in the gate,
+/// takes no wildcard in place of them.
 #[test]
 fn what_is_needed_is_said_of_each_route() {
     let manifest: toml::Table =
@@ -44,18 +45,16 @@ fn what_is_needed_is_said_of_each_route() {
     );
     let gate = fs::read_to_string(root().join(".ci/run")).unwrap();
     assert!(gate.contains("cargo clippy --workspace --all-targets --locked -- -D warnings"));
-    for (path, head) in [
-        ("http/needs.rs", "pub(super) const fn of(route: Route) -> Need {"),
-        ("http/manage/routes.rs", "pub(in crate::http) const fn need(self) -> Need {"),
-        ("http/naming/routes.rs", "pub(in crate::http) const fn need(self) -> Need {"),
-        ("grpc/unary.rs", "const fn need(self) -> Need {"),
-    ] {
-        let text = fs::read_to_string(root().join("crates/server/src").join(path)).unwrap();
-        assert!(!text.contains("wildcard_enum_match_arm"), "{path} is let off the lint");
-        let (_, body) = text.split_once(head).unwrap_or_else(|| panic!("{path}: no {head}"));
-        let body = body.split("fn ").next().unwrap_or_default();
-        assert!(body.contains("match ") && !body.contains("_ =>"), "{path}: {body}");
+    let source = |path| fs::read_to_string(root().join("crates/server/src").join(path)).unwrap();
+    for path in ["http/table/row.rs", "http/table/configs.rs", "http/table/naming.rs"] {
+        let text = source(path);
+        assert!(text.contains(", $need:expr ") && !text.contains("$(, $need"), "{path}");
     }
+    let text = source("grpc/unary.rs");
+    assert!(!text.contains("wildcard_enum_match_arm"), "it is let off the lint");
+    let (_, body) = text.split_once("const fn need(self) -> Need {").expect("the needs of gRPC");
+    let body = body.split("fn ").next().unwrap_or_default();
+    assert!(body.contains("match ") && !body.contains("_ =>"), "{body}");
 }
 
 /// The table in tests/cluster/README.md says what is tried, and comments of tests which of it they try.

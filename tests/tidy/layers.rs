@@ -43,7 +43,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "http::context",
             "http::dispatch",
             "http::gate",
-            "http::needs",
             "http::route",
             "http::table",
         ],
@@ -166,4 +165,28 @@ fn paths_are_read_with_all_their_branches() {
     let found: Vec<_> = found.iter().map(|path| path.join("::")).collect();
     let want = ["a", "a::b::c", "a::b::D", "http::v1::f", "http::g", "http::v1::h::i", "j"];
     assert_eq!(found, want);
+}
+
+/// Whoever goes through all configurations does so with the sign that somebody waits, and only `App::walk`, which
+/// leaves the request threads, makes that sign.
+#[test]
+fn issue_14_walks_are_off_the_request_threads() {
+    let (mut findings, mut walks) = (Vec::new(), 0);
+    for file in files() {
+        let Some(path) = file.path.strip_prefix(SERVER) else { continue };
+        let code = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        for line in code.lines().filter(|_| !path.ends_with("tests.rs")) {
+            // An import of rights looks at a bounded number, on a thread of its own.
+            let is_walk =
+                line.contains("state.configs()") && !path.starts_with("operations/import");
+            walks += usize::from(is_walk);
+            if is_walk && !line.contains("is_waited.during(")
+                || line.contains("Waited::default()") && path != "app.rs"
+            {
+                findings.push(format!("{path}: {}", line.trim()));
+            }
+        }
+    }
+    assert!(walks > 0, "are they read?");
+    assert_none("walk by App::walk", &findings);
 }

@@ -1,4 +1,4 @@
-//! The HTTP front-end: [`connection`] accepts, [`route`] finds what is asked, [`dispatch`] hands it on to
+//! The HTTP front-end: [`connection`] accepts, [`table`] finds what is asked, [`dispatch`] hands it on to
 //! the dialects, past the [`gate`] at which rights count.
 //!
 //! The accept loop is our own, over hyper's `http1`: that is what held polls are cheap on, and
@@ -20,6 +20,7 @@ mod credentials;
 mod dispatch;
 mod envelope;
 mod gate;
+mod gone;
 mod large;
 mod locks;
 mod login;
@@ -27,7 +28,6 @@ mod long_poll;
 mod manage;
 mod members;
 mod naming;
-mod needs;
 mod options;
 mod probe;
 mod raft;

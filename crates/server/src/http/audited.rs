@@ -9,10 +9,10 @@ use super::client::Client;
 use super::cluster::ClusterRoute;
 use super::manage::{ConfigOperation, ConfigRoute};
 use super::naming::{NamingOperation, NamingRoute};
-use super::needs;
 use super::response::Response;
 use super::route::Route;
 use super::subject::{AuditSubject, NotDone};
+use super::table::Row;
 use super::views::ViewRoute;
 use crate::access::{Action, Area, Denied, Need};
 use crate::app::App;
@@ -21,13 +21,13 @@ use crate::operations::audit;
 
 /// Whether an operator does something by it that no history tells. Changes of the rights have a trail of their
 /// own.
-pub(super) fn is_noted(route: Route) -> bool {
-    match needs::of(route) {
+pub(super) fn is_noted(row: &Row) -> bool {
+    match row.need {
         Need::Area(area, action) => area != Area::Access && action != Action::Read,
         Need::Keys(Action::Administer) => true,
         Need::Keys(Action::Write) => {
-            route == Route::View(ViewRoute::ChangeInstances)
-                || matches!(route, Route::Naming(it) if it.what.is_by_operators(it.dialect))
+            row.route == Route::View(ViewRoute::ChangeInstances)
+                || matches!(row.route, Route::Naming(it) if it.operation.is_by_operators(it.dialect))
         }
         Need::Keys(Action::Read) | Need::Open | Need::Known(_) | Need::Rows => false,
     }
@@ -39,13 +39,13 @@ pub(super) const fn is_shared(route: Route) -> bool {
         route,
         Route::Cluster(ClusterRoute::Change | ClusterRoute::Ops | ClusterRoute::OpsV3)
             | Route::Manage(ConfigRoute {
-                what: ConfigOperation::NamespaceCreate
+                operation: ConfigOperation::NamespaceCreate
                     | ConfigOperation::NamespaceEdit
                     | ConfigOperation::NamespaceRemove
                     | ConfigOperation::SetCapacity,
                 ..
             })
-            | Route::Naming(NamingRoute { what: NamingOperation::SetSwitch, .. })
+            | Route::Naming(NamingRoute { operation: NamingOperation::SetSwitch, .. })
     )
 }
 

@@ -74,7 +74,7 @@ pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
 pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
     let path = path.strip_prefix("/-").unwrap_or(path);
     let inner = path.find("/v").and_then(|at| path.get(at..)).unwrap_or_default();
-    let is_known = table::find(method, &format!("{USUAL}{inner}")) != Route::Unknown;
+    let is_known = table::find(method, &format!("{USUAL}{inner}"), None).route != Route::Unknown;
     let context = if context.is_empty() { "/" } else { context };
     if path.contains("//") {
         return " Its path has two slashes together: write one.".to_owned();

@@ -4,20 +4,21 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use hyper::body::Body;
-use hyper::header::{ALLOW, HeaderValue};
+use hyper::header::ALLOW;
+use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 
 use super::answering::Answering;
 use super::client::Client;
 use super::gate::{self, RequestBody};
-use super::manage::ConfigRoute;
 use super::response::{
     Response, STARTS, TEXT, busy, error_page, never_store, respond, retry_soon, value,
 };
 use super::route::Route;
+use super::table::{self, Row};
 use super::{
-    audit, caller, changes, cluster, console, context, large, locks, login, manage, members,
-    naming, needs, probe, raft, rights, table, targets, users, v1, v3, views,
+    audit, body, caller, changes, cluster, console, context, gone, large, locks, login, manage,
+    members, naming, probe, raft, rights, targets, users, v1, v3, views,
 };
 use crate::access::LastCaller;
 use crate::app::App;
@@ -51,95 +52,99 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let (method, uri) = (request.method(), request.uri());
-    let route = table::find(method, uri.path()).by_query(method, uri.query());
-    if let Some(refused) = refused(app, peer, route, &request) {
-        return now(app, route, refused);
+    let row = table::find(method, uri.path(), uri.query());
+    if let Some(refused) = refused(app, peer, row, &request) {
+        return now(app, row, refused);
     }
-    gate::enter(app, peer, last, route, request.map(RequestBody::Coming))
+    gate::enter(app, peer, last, row, request.map(RequestBody::Coming))
 }
 
 /// Answers a request that was let in.
-pub(super) fn serve<B>(app: &App, client: Client, route: Route, request: Request<B>) -> Answering
+pub(super) fn serve<B>(
+    app: &App,
+    client: Client,
+    row: &'static Row,
+    request: Request<B>,
+) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    match route {
+    if let Some(gone) = gone::switched_off(app, row.switch, request.uri().path()) {
+        return now(app, row, gone);
+    }
+    match row.route {
         Route::Manage(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, manage::answer(app.clone(), client, asked, head, body))
+            later(app, row, manage::answer(app.clone(), client, asked, head, body))
         }
-        Route::Publish => {
+        Route::Publish | Route::Remove => {
             let (head, body) = request.into_parts();
-            later(app, route, v1::publish(app.clone(), client, head, body))
+            Answering::later(serve_by_form(app.clone(), client, row, head, body))
         }
-        Route::Remove => {
-            let (head, body) = request.into_parts();
-            later(app, route, v1::remove(app.clone(), client, head, body))
-        }
-        Route::Listen => later(app, route, v1::listen::listen(app.clone(), client, request)),
+        Route::Listen => later(app, row, v1::listen::listen(app.clone(), client, request)),
         Route::Get => {
             let (head, _) = request.into_parts();
             match v1::get_now(app, &client, &head) {
-                Some(response) => now(app, route, response),
-                None => later(app, route, v1::get_later(app.clone(), client, head)),
+                Some(response) => now(app, row, response),
+                None => later(app, row, v1::get_later(app.clone(), client, head)),
             }
         }
         Route::Cluster(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, cluster::answer(app.clone(), client, asked, head, body))
+            later(app, row, cluster::answer(app.clone(), client, asked, head, body))
         }
         Route::Changes(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, changes::answer(app.clone(), client, asked, head, body))
+            later(app, row, changes::answer(app.clone(), client, asked, head, body))
         }
         Route::Locks(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, locks::answer(app.clone(), client.caller, asked, head, body))
+            later(app, row, locks::answer(app.clone(), client.caller, asked, head, body))
         }
         Route::Targets => later(
             app,
-            route,
+            row,
             targets::answer(app.clone(), client.caller, request.uri().path().to_owned()),
         ),
         Route::Naming(asked) => {
             let (head, body) = request.into_parts();
             let request = naming::NamingRequest::new(app.clone(), client, asked, head);
             match request.answer_now(!body.is_end_stream()) {
-                Some(response) => now(app, route, response),
-                None => later(app, route, request.answer(body)),
+                Some(response) => now(app, row, response),
+                None => later(app, row, request.answer(body)),
             }
         }
         Route::GetV3 => {
             let (head, _) = request.into_parts();
-            later(app, route, v3::get(app.clone(), client, head))
+            later(app, row, v3::get(app.clone(), client, head))
         }
         Route::Users(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, users::answer(app.clone(), client, asked, head, body))
+            later(app, row, users::answer(app.clone(), client, asked, head, body))
         }
         Route::Rights(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, rights::answer(app.clone(), client, asked, head, body))
+            later(app, row, rights::answer(app.clone(), client, asked, head, body))
         }
         Route::Audit(asked) => {
             let (head, _) = request.into_parts();
-            later(app, route, audit::answer(app.clone(), client, asked, head))
+            later(app, row, audit::answer(app.clone(), client, asked, head))
         }
         Route::View(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, views::answer(app.clone(), client, asked, head, body))
+            later(app, row, views::answer(app.clone(), client, asked, head, body))
         }
         Route::Events => {
             let (head, _) = request.into_parts();
-            later(app, route, views::events::answer(app.clone(), client.caller, &head))
+            later(app, row, views::events::answer(app.clone(), client.caller, &head))
         }
         Route::Login => {
             let (head, body) = request.into_parts();
-            later(app, route, login::answer(app.clone(), client.peer, head, body))
+            later(app, row, login::answer(app.clone(), client.peer, head, body))
         }
         Route::Browser(asked) => {
             let (head, body) = request.into_parts();
-            later(app, route, login::browser::answer(app.clone(), client.peer, asked, head, body))
+            later(app, row, login::browser::answer(app.clone(), client.peer, asked, head, body))
         }
         Route::Readiness(_)
         | Route::Liveness(_)
@@ -152,25 +157,52 @@ where
         | Route::RaftLeader
         | Route::RaftPeer
         | Route::Metrics
-        | Route::WrongMethod(_)
-        | Route::Unknown => now(app, route, plain(app, &client, route, &request)),
+        | Route::WrongMethod
+        | Route::Unknown => now(app, row, plain(app, &client, row.route, &request)),
         Route::RaftDatum => {
-            later(app, route, raft::datum(app.clone(), client.caller, request.uri().clone()))
+            later(app, row, raft::datum(app.clone(), client.caller, request.uri().clone()))
         }
     }
 }
 
+/// A publish or a remove of v1, unless the form in its body selects another row.
+async fn serve_by_form<B>(
+    app: App,
+    client: Client,
+    plain: &'static Row,
+    head: Parts,
+    body: B,
+) -> Response
+where
+    B: Body<Data = Bytes> + Unpin,
+{
+    let whole = match body::read(&app, body, head.uri.path()).await {
+        Ok(whole) => whole,
+        Err(refused) => return finish(&app, plain, *refused),
+    };
+    let row = table::find_by_form(&head, &whole.bytes).unwrap_or(plain);
+    let response = if let Some(gone) = gone::switched_off(&app, row.switch, head.uri.path()) {
+        gone
+    } else if let Route::Manage(asked) = row.route {
+        Box::pin(manage::answer_form(app.clone(), client, asked, head, whole)).await
+    } else if row.route == Route::Publish {
+        v1::publish(app.clone(), client, head, whole).await
+    } else {
+        v1::remove(app.clone(), client, head, whole).await
+    };
+    finish(&app, row, response)
+}
+
 /// What no route does, whatever its dialect.
-fn refused<B>(app: &App, peer: IpAddr, route: Route, request: &Request<B>) -> Option<Response> {
-    if route.is_of_data() && !app.node.may_serve() {
+fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Option<Response> {
+    if row.route.is_of_data() && !app.node.may_serve() {
         return Some(probe::undecided());
     }
     // A write waits until there is a leader.
-    if route.is_of_data() && !needs::of(route).changes() && !app.node.has_state() {
+    if row.route.is_of_data() && !row.need.changes() && !app.node.has_state() {
         return Some(busy(STARTS));
     }
-    let is_foreign =
-        needs::of(route).changes() && caller::is_of_page_elsewhere(request.headers(), peer);
+    let is_foreign = row.need.changes() && caller::is_of_page_elsewhere(request.headers(), peer);
     is_foreign.then(|| {
         let message = "a page of another site may not change anything here";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
@@ -183,9 +215,9 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let context = &app.edge.context_path;
-    let route = table::find(request.method(), &context::inner(context, request.uri().path()));
+    let row = table::find(request.method(), &context::inner(context, request.uri().path()), None);
     if matches!(
-        route,
+        row.route,
         Route::Readiness(_)
             | Route::Liveness(_)
             | Route::ServerState(_)
@@ -218,15 +250,17 @@ fn plain<B>(app: &App, client: &Client, route: Route, request: &Request<B>) -> R
         Route::RaftLeader => raft::leader(app),
         Route::RaftPeer => raft::peer(app),
         Route::Metrics => probe::metrics(app, path),
-        Route::WrongMethod(allowed) if request.method() == Method::OPTIONS => {
+        Route::WrongMethod if request.method() == Method::OPTIONS => {
             let mut response = respond(StatusCode::OK, &TEXT, "");
-            response.headers_mut().insert(ALLOW, value(format!("{allowed}, OPTIONS")));
+            response
+                .headers_mut()
+                .insert(ALLOW, value(format!("{}, OPTIONS", table::methods(path))));
             response
         }
-        Route::WrongMethod(allowed) => {
+        Route::WrongMethod => {
             let message = format!("Request method '{}' is not supported", request.method());
             let mut response = error_page(StatusCode::METHOD_NOT_ALLOWED, &message, path);
-            response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+            response.headers_mut().insert(ALLOW, value(table::methods(path)));
             response
         }
         Route::Unknown
@@ -256,35 +290,30 @@ fn plain<B>(app: &App, client: &Client, route: Route, request: &Request<B>) -> R
     }
 }
 
-pub(super) fn now(app: &App, route: Route, response: Response) -> Answering {
-    Answering::now(finish(app, route, response))
+pub(super) fn now(app: &App, row: &Row, response: Response) -> Answering {
+    Answering::now(finish(app, row, response))
 }
 
 /// What holds for all answers of a route.
-pub(super) fn finish(app: &App, mut route: Route, mut response: Response) -> Response {
-    if matches!(route, Route::Publish | Route::Remove) {
-        // What the body asked for.
-        let asked = response.extensions_mut().remove::<ConfigRoute>();
-        route = asked.map_or(route, Route::Manage);
-    }
-    if route.is_never_stored() {
+pub(super) fn finish(app: &App, row: &Row, mut response: Response) -> Response {
+    if row.route.is_never_stored() {
         never_store(response.headers_mut());
-        if needs::room(route) {
+        if row.needs_room() {
             response = large::counted(app, response);
         }
     }
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         retry_soon(&mut response);
     }
-    app.metrics.answered(route.operation(), response.status());
+    app.metrics.answered(row.counted, response.status());
     response
 }
 
 fn later(
     app: &App,
-    route: Route,
+    row: &'static Row,
     answer: impl Future<Output = Response> + Send + 'static,
 ) -> Answering {
     let app = app.clone();
-    Answering::later(async move { finish(&app, route, answer.await) })
+    Answering::later(async move { finish(&app, row, answer.await) })
 }

@@ -16,8 +16,8 @@ use super::answering::Answering;
 use super::audited::{Note, is_noted, is_shared};
 use super::client::Client;
 use super::response::{Refused, Response, STARTS, busy, caused, error_page, retry_soon};
-use super::route::Route;
-use super::{body, caller, credentials, dispatch, needs};
+use super::table::Row;
+use super::{body, caller, credentials, dispatch};
 use crate::access::{
     Busy, Caller, Credentials, Denied, LastCaller, Need, Origin, Stance, signature,
 };
@@ -69,25 +69,25 @@ pub(super) fn enter<B>(
     app: &App,
     peer: IpAddr,
     last: &LastCaller,
-    route: Route,
+    row: &'static Row,
     request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let address = caller::proven_address(app, request.headers(), peer);
-    if needs::of(route) != Need::Open && !app.rates.admits_address(address) {
-        return dispatch::now(app, route, over_rate(app));
+    if row.need != Need::Open && !app.rates.admits_address(address) {
+        return dispatch::now(app, row, over_rate(app));
     }
     let stance = app.access.stance();
     if stance == Stance::Open {
-        return serve(app, (peer, Caller::anybody()), route, request);
+        return serve(app, (peer, Caller::anybody()), row, request);
     }
     // 403 would have clients give up what they have: it is said by who knows.
-    if stance == Stance::Starting && route.is_of_data() {
-        return dispatch::now(app, route, busy(STARTS));
+    if stance == Stance::Starting && row.route.is_of_data() {
+        return dispatch::now(app, row, busy(STARTS));
     }
-    let need = needs::of(route);
+    let need = row.need;
     let given = given(&request, need);
     let headers = request.headers();
     let is_in_body = given == Credentials::None
@@ -100,19 +100,19 @@ where
         app.access.caller_over(last, &given, origin(app, headers, peer, &given))
     };
     match known {
-        Some(caller) => admit(app, peer, caller, route, request),
+        Some(caller) => admit(app, peer, caller, row, request),
         None => {
             let app = app.clone();
             Answering::later(async move {
                 // In memory of its own: the answer may be long in coming.
                 match Box::pin(identify(&app, peer, need, request)).await {
                     Ok((caller, request, share)) => {
-                        let answering = admit(&app, peer, caller, route, request);
+                        let answering = admit(&app, peer, caller, row, request);
                         // From here on the body counts as that of somebody who is known.
                         drop(share);
                         answering.response().await
                     }
-                    Err(refused) => dispatch::finish(&app, route, *refused),
+                    Err(refused) => dispatch::finish(&app, row, *refused),
                 }
             })
         }
@@ -215,20 +215,20 @@ fn admit<B>(
     app: &App,
     peer: IpAddr,
     caller: Caller,
-    route: Route,
+    row: &'static Row,
     request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let uri = request.uri().clone();
-    let need = needs::of(route);
+    let need = row.need;
     match caller.admitted(need) {
         Ok(caller) if need != Need::Open && !app.rates.admits_user(&caller) => {
-            dispatch::now(app, route, over_rate(app))
+            dispatch::now(app, row, over_rate(app))
         }
         Ok(caller) => {
-            let mut answering = serve(app, (peer, caller), route, request);
+            let mut answering = serve(app, (peer, caller), row, request);
             answering.change_at((app, &uri), write_denial);
             answering
         }
@@ -237,7 +237,7 @@ where
             if app.is_crowded() {
                 refused.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            dispatch::now(app, route, refused)
+            dispatch::now(app, row, refused)
         }
     }
 }
@@ -247,18 +247,18 @@ where
 fn serve<B>(
     app: &App,
     (peer, caller): (IpAddr, Caller),
-    route: Route,
+    row: &'static Row,
     request: Request<RequestBody<B>>,
 ) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let client = Client { peer, caller, is_noted: is_noted(route) };
+    let client = Client { peer, caller, is_noted: is_noted(row) };
     let Some(note) = Note::of(app, &client, &request) else {
-        return dispatch::serve(app, client, route, request);
+        return dispatch::serve(app, client, row, request);
     };
-    let answering = dispatch::serve(app, client, route, request);
-    if is_shared(route) {
+    let answering = dispatch::serve(app, client, row, request);
+    if is_shared(row.route) {
         let app = app.clone();
         return Answering::later(async move {
             let mut response = answering.response().await;

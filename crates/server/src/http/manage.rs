@@ -18,21 +18,19 @@ mod transfer;
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use hyper::body::Body;
 use hyper::http::request::Parts;
-use hyper::{Method, StatusCode};
 use quorate_core::command::Writer;
 use quorate_core::key::{GroupKey, NamespaceId};
 
 pub(crate) use self::routes::{ConfigOperation, ConfigRoute};
-use self::routes::{by_parameters, form_of_v1};
 use super::body::{self, Whole};
 use super::client::{Client, ONLY_HERE};
 use super::envelope::{Code, Dialect, Trouble};
 use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{Response, malformed, stamp};
 use super::subject::AuditSubject;
-use super::v1::gone;
 use super::{caller, check};
 use crate::access::{Allowed, Doing};
 use crate::app::App;
@@ -40,33 +38,14 @@ use crate::failure::Failure;
 use crate::operations::config::await_freshness;
 use crate::parameters;
 use crate::text::flag;
-use crate::text::pairs::{Form, Pairs};
-
-/// What a request on a path of clients asks, by its query, of what v1's console asks there.
-pub(crate) fn of_query(method: &Method, query: Option<&str>) -> Option<ConfigRoute> {
-    Some(ConfigRoute { dialect: Dialect::V1, what: form_of_v1(method, query?)? })
-}
-
-/// The same by the form in its body. A content, which may be large, comes in a form that is not looked
-/// at.
-pub(crate) fn of_form(head: &Parts, whole: &Whole) -> Option<ConfigRoute> {
-    let form = body::form(&head.headers, &whole.bytes);
-    let may_ask = match form {
-        Form::None => false,
-        Form::UrlEncoded(_) => head.method == Method::DELETE,
-        Form::Multipart { .. } => true,
-    };
-    let query = head.uri.query().unwrap_or_default();
-    let pairs = may_ask.then(|| Pairs::parse(query, form).ok()).flatten()?;
-    let what = by_parameters(&head.method, &pairs)?;
-    Some(ConfigRoute { dialect: Dialect::V1, what })
-}
+use crate::text::pairs::Pairs;
 
 /// A request of the administration, whole.
 pub(crate) struct ManageRequest {
     app: App,
     dialect: Dialect,
-    what: ConfigOperation,
+    operation: ConfigOperation,
+    writes: bool,
     client: Client,
     head: Parts,
     whole: Whole,
@@ -83,11 +62,11 @@ pub(crate) async fn answer<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    if let Some(refused) = refusal(&app, &client, asked, &head) {
+    if let Some(refused) = refusal(&client, asked, &head) {
         return refused;
     }
     let path = head.uri.path();
-    let read = if asked.what == ConfigOperation::Import {
+    let read = if asked.operation == ConfigOperation::Import {
         body::read_import(&app, body, path).await
     } else {
         body::read(&app, body, path).await
@@ -99,19 +78,15 @@ where
 }
 
 /// Why a request is not even read.
-fn refusal(app: &App, client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response> {
-    let ConfigRoute { dialect, what } = asked;
-    if let Some(response) = gone::switched_off(app, gone::switch_of(asked), head.uri.path()) {
-        return Some(response);
-    }
+fn refusal(client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response> {
     // A page can have a browser get anything, also under a name that it gave this machine.
     let is_asked_here = !head.method.is_safe() || caller::names_this_machine(&head.headers);
     let is_here = || caller::is_local(&head.headers, client.peer) && is_asked_here;
-    let is_allowed = !what.is_for_operators(dialect) || client.caller.is_proven() || is_here();
+    let is_allowed = !asked.is_for_operators() || client.caller.is_proven() || is_here();
     (!is_allowed).then(|| {
         let text = ONLY_HERE;
         let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text.to_owned());
-        denied.write(dialect)
+        denied.write(asked.dialect)
     })
 }
 
@@ -123,13 +98,10 @@ pub(crate) async fn answer_form(
     head: Parts,
     whole: Whole,
 ) -> Response {
-    let mut response = match refusal(&app, &client, asked, &head) {
+    match refusal(&client, asked, &head) {
         Some(refused) => refused,
         None => answer_whole(app, client, asked, head, whole).await,
-    };
-    // For whoever takes it for an answer to what the path says.
-    response.extensions_mut().insert(asked);
-    response
+    }
 }
 
 async fn answer_whole(
@@ -139,9 +111,10 @@ async fn answer_whole(
     head: Parts,
     whole: Whole,
 ) -> Response {
-    let ConfigRoute { dialect, what } = asked;
+    let ConfigRoute { dialect, operation, writes } = asked;
     let subject = AuditSubject::of(&client, &head, &whole.bytes);
-    let request = ManageRequest { app: app.clone(), dialect, what, client, head, whole };
+    let request =
+        ManageRequest { app: app.clone(), dialect, operation, writes, client, head, whole };
     let mut response = match request.run().await {
         Ok(response) => response,
         Err(trouble) => trouble.write(dialect),
@@ -154,14 +127,15 @@ async fn answer_whole(
 impl ManageRequest {
     async fn run(self) -> Result<Response, Trouble> {
         // A publish can do it, and an import looks when it reads its file.
-        let can_be_dry = matches!(self.what, ConfigOperation::Publish | ConfigOperation::Import);
-        if self.what.writes() && !can_be_dry && self.is_dry_run()? {
+        let can_be_dry =
+            matches!(self.operation, ConfigOperation::Publish | ConfigOperation::Import);
+        if self.writes && !can_be_dry && self.is_dry_run()? {
             return Err(Trouble::invalid(NO_DRY_RUN));
         }
-        if !self.what.writes() {
+        if !self.writes {
             self.fresh().await?;
         }
-        match self.what {
+        match self.operation {
             ConfigOperation::Detail => config::detail(&self).await,
             ConfigOperation::Get => config::get(&self).await,
             ConfigOperation::Publish => config::publish(self).await,
@@ -267,7 +241,7 @@ impl ManageRequest {
             return Ok(value.map(|value| value.into_owned()).ok_or_else(missing)?);
         }
         if self.dialect == Dialect::V2
-            && matches!(self.what, ConfigOperation::Get | ConfigOperation::Remove)
+            && matches!(self.operation, ConfigOperation::Get | ConfigOperation::Remove)
         {
             // No form: a blank value is one.
             let value = pairs.first(name).map_err(malformed)?;
@@ -301,7 +275,7 @@ impl ManageRequest {
             (data_id, self.required(pairs, "group")?)
         };
         let mut namespace = pairs.first(self.dialect.namespace()).map_err(malformed)?;
-        if self.what == ConfigOperation::Get {
+        if self.operation == ConfigOperation::Get {
             // By the name of v1, too.
             namespace = namespace.or(pairs.first("tenant").map_err(malformed)?);
         }

@@ -25,14 +25,13 @@ use quorate_core::naming::ServiceKey;
 use serde::Serialize;
 
 use self::parameters::Parameters;
-pub(crate) use self::routes::{Class, NamingOperation, NamingRoute};
+pub(crate) use self::routes::{NamingOperation, NamingRoute};
 use super::body::{self, Whole};
 use super::caller;
 use super::client::{Client, ONLY_HERE};
 use super::envelope::{Code, Dialect, Trouble, success};
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
 use super::subject::AuditSubject;
-use super::v1::gone;
 use crate::access::{Allowed, Doing};
 use crate::app::App;
 use crate::operations::naming::{NamingCode, NamingError};
@@ -73,12 +72,12 @@ impl NamingRequest {
 
     /// A list or a beat, when nothing has to be waited for.
     pub(crate) fn answer_now(&self, has_body: bool) -> Option<Response> {
-        let what = self.asked.what;
+        let operation = self.asked.operation;
         let answer: fn(&Self) -> _ =
-            if matches!(what, NamingOperation::List | NamingOperation::Hosts) {
+            if matches!(operation, NamingOperation::List | NamingOperation::Hosts) {
                 self.app.naming.is_settled().then_some(listing::list)?
             } else {
-                (what == NamingOperation::Beat && !has_body).then_some(instances::beat)?
+                (operation == NamingOperation::Beat && !has_body).then_some(instances::beat)?
             };
         let answered = || answer(self).unwrap_or_else(|trouble| self.write(trouble));
         Some(self.refused().unwrap_or_else(answered))
@@ -96,7 +95,7 @@ impl NamingRequest {
             Ok(whole) => whole,
             Err(refused) => return *refused,
         };
-        if self.asked.what.reads_services() {
+        if self.asked.reads_services() {
             self.app.naming.settled(self.app.deadline()).await;
         }
         let request = Arc::new(self);
@@ -109,15 +108,11 @@ impl NamingRequest {
 
     /// What is refused before a parameter is read.
     fn refused(&self) -> Option<Response> {
-        let switch = self.asked.switch();
-        let refused = gone::switched_off(&self.app, switch, self.head.uri.path())
-            .or_else(|| operators::held_off(self));
-        if refused.is_some() {
-            return refused;
+        if let Some(refused) = operators::held_off(self) {
+            return Some(refused);
         }
-        let NamingRoute { dialect, what, .. } = self.asked;
         let is_here = || caller::is_local(&self.head.headers, self.client.peer);
-        if what.is_for_operators(dialect) && !self.client.caller.is_proven() && !is_here() {
+        if self.asked.is_for_operators() && !self.client.caller.is_proven() && !is_here() {
             let text = ONLY_HERE.to_owned();
             let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text);
             return Some(self.write(denied));
@@ -136,7 +131,7 @@ impl NamingRequest {
     }
 
     async fn run(self: &Arc<Self>) -> Result<Response, Trouble> {
-        match self.asked.what {
+        match self.asked.operation {
             NamingOperation::Register => instances::register(self).await,
             NamingOperation::RegisterOrBeat => instances::register_or_beat(self).await,
             NamingOperation::Deregister => instances::deregister(self).await,

@@ -1,7 +1,5 @@
-//! What a request asks for, found by its method and path in [`table`](super::table). Every route is one variant,
-//! so that whoever lists routes (authorisation, metrics) is stopped by the compiler when one is added.
-
-use hyper::Method;
+//! Who answers a request: a row of the [`table`](super::table) names one of these, and
+//! [`dispatch`](super::dispatch) calls its handler.
 
 use super::audit::AuditRoute;
 use super::changes::ChangesRoute;
@@ -9,17 +7,13 @@ use super::cluster::ClusterRoute;
 use super::envelope::Dialect;
 use super::locks::LockRoute;
 use super::login::browser::BrowserRoute;
-use super::manage;
 use super::manage::ConfigRoute;
 use super::members::MembersRoute;
 use super::naming::{NamingOperation, NamingRoute};
 use super::probe::ProbeForm;
 use super::rights::RightsRoute;
 use super::users::UsersRoute;
-#[cfg(test)]
-use super::v1::gone::{self, Switch};
 use super::views::ViewRoute;
-use crate::metrics::Operation;
 
 /// What a request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,20 +78,13 @@ pub(crate) enum Route {
     Metrics,
     /// What an operator asks of the cluster.
     Cluster(ClusterRoute),
-    /// A known path with another method; these would do.
-    WrongMethod(&'static str),
+    /// A known path with another method.
+    WrongMethod,
     /// Nothing is there.
     Unknown,
 }
 
 impl Route {
-    /// What the query makes of a path that clients share with v1's console.
-    pub(crate) fn by_query(self, method: &Method, query: Option<&str>) -> Self {
-        let is_shared = matches!(self, Self::Get | Self::Publish | Self::Remove);
-        let asked = if is_shared { manage::of_query(method, query) } else { None };
-        asked.map_or(self, Self::Manage)
-    }
-
     /// Whether it reads or writes what clients keep here.
     pub(crate) const fn is_of_data(self) -> bool {
         match self {
@@ -131,7 +118,7 @@ impl Route {
             | Self::RaftPeer
             | Self::Metrics
             | Self::Cluster(_)
-            | Self::WrongMethod(_)
+            | Self::WrongMethod
             | Self::Unknown => false,
         }
     }
@@ -152,60 +139,9 @@ impl Route {
                 | Self::Cluster(ClusterRoute::BackupPart)
                 | Self::Naming(NamingRoute {
                     dialect: Dialect::V1,
-                    what: NamingOperation::List,
+                    operation: NamingOperation::List,
                     ..
                 })
         )
-    }
-
-    /// The setting that switches it off, and what is recommended instead.
-    #[cfg(test)]
-    pub(super) fn switch(self) -> Option<Switch> {
-        if let Self::Manage(asked) = self {
-            gone::switch_of(asked)
-        } else if let Self::Naming(asked) = self {
-            asked.switch()
-        } else if let Self::Users(asked) = self {
-            asked.switch()
-        } else {
-            None
-        }
-    }
-
-    /// How its answers are counted.
-    pub(crate) const fn operation(self) -> Operation {
-        match self {
-            Self::Get | Self::GetV3 => Operation::Get,
-            Self::Publish => Operation::Publish,
-            Self::Remove => Operation::Remove,
-            Self::Listen => Operation::Listen,
-            Self::Naming(_) => Operation::Naming,
-            Self::Manage(_)
-            | Self::Changes(_)
-            | Self::View(_)
-            | Self::Events
-            | Self::Locks(_)
-            | Self::Targets
-            | Self::Readiness(_)
-            | Self::Liveness(_)
-            | Self::ServerState(_)
-            | Self::Welcome
-            | Self::Console
-            | Self::Announcement { .. }
-            | Self::Login
-            | Self::Browser(_)
-            | Self::Users(_)
-            | Self::Rights(_)
-            | Self::Audit(_)
-            | Self::Members(_)
-            | Self::RaftState
-            | Self::RaftLeader
-            | Self::RaftPeer
-            | Self::RaftDatum
-            | Self::Metrics
-            | Self::Cluster(_)
-            | Self::WrongMethod(_)
-            | Self::Unknown => Operation::Other,
-        }
     }
 }

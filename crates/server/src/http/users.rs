@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use super::client::Client;
 use super::envelope::{Code, Dialect, PageRow, Trouble, bare, rest, result, success};
 use super::response::{Response, caused, malformed};
-use super::v1::gone::{self, Compatibility, Switch};
 use super::{body, caller};
 use crate::access::records::{Permission, Role};
 use crate::access::tokens::random_text;
@@ -46,14 +45,7 @@ pub(crate) enum UsersOperation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct UsersRoute {
     pub(crate) dialect: Dialect,
-    pub(crate) what: UsersOperation,
-}
-
-impl UsersRoute {
-    /// By which setting it goes.
-    pub(crate) fn switch(self) -> Option<Switch> {
-        (self.dialect == Dialect::V1).then_some((Compatibility::Console, ""))
-    }
+    pub(crate) operation: UsersOperation,
 }
 
 impl From<EditError> for Trouble {
@@ -85,12 +77,10 @@ pub(crate) async fn answer<B>(
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let UsersRoute { dialect, what } = asked;
+    let UsersRoute { dialect, operation } = asked;
     let path = head.uri.path();
-    if let Some(response) = gone::switched_off(&app, asked.switch(), path) {
-        return response;
-    }
-    if what != UsersOperation::First && !client.caller.is_judged() && !may_here(&client, &head) {
+    if operation != UsersOperation::First && !client.caller.is_judged() && !may_here(&client, &head)
+    {
         let text = super::client::ONLY_HERE.to_owned();
         return Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text).write(dialect);
     }
@@ -105,7 +95,7 @@ where
 async fn run(
     app: &App,
     client: &Client,
-    UsersRoute { dialect, what }: UsersRoute,
+    UsersRoute { dialect, operation }: UsersRoute,
     head: &Parts,
     body: &[u8],
 ) -> Result<Response, Trouble> {
@@ -126,14 +116,14 @@ async fn run(
         })
     };
     // v1 asks whether there is one on the path of the list.
-    let is_question = what == UsersOperation::Permissions
+    let is_question = operation == UsersOperation::Permissions
         && dialect == Dialect::V1
         && optional("search")?.is_empty()
         && !optional("resource")?.is_empty();
-    let what = if is_question { UsersOperation::HasPermission } else { what };
+    let operation = if is_question { UsersOperation::HasPermission } else { operation };
     let (node, actor) = (&app.node, caller::actor(app, client, &head.headers));
     let edit = app.edit(&actor);
-    let text = match what {
+    let text = match operation {
         UsersOperation::Create => {
             let (name, password) = (required("username")?, required("password")?);
             access::create_user(edit, &name, Some(&password), false).await?;
@@ -181,7 +171,7 @@ async fn run(
         | UsersOperation::Names
         | UsersOperation::Roles
         | UsersOperation::RoleNames
-        | UsersOperation::Permissions => return listed(node, dialect, what, &pairs),
+        | UsersOperation::Permissions => return listed(node, dialect, operation, &pairs),
     };
     Ok(if dialect == Dialect::V1 { rest(200, None, text) } else { success(text) })
 }
@@ -222,7 +212,7 @@ async fn first(
 fn listed(
     node: &quorate_raft::node::Node,
     dialect: Dialect,
-    what: UsersOperation,
+    operation: UsersOperation,
     pairs: &Pairs<'_>,
 ) -> Result<Response, Trouble> {
     let text = |name| {
@@ -234,7 +224,7 @@ fn listed(
         wanted.is_empty() || wanted == value || is_blur && covers(wanted, value)
     };
     let all = access::list(node);
-    let rows: Vec<Value> = match what {
+    let rows: Vec<Value> = match operation {
         UsersOperation::Names => {
             let names = all.users.into_iter().map(|(user, _)| user);
             names.filter(|user| user.contains(&name)).map(Value::from).collect()
@@ -269,7 +259,7 @@ fn listed(
             users.map(|user| json!({"username": user, "password": "******"})).collect()
         }
     };
-    if matches!(what, UsersOperation::Names | UsersOperation::RoleNames) {
+    if matches!(operation, UsersOperation::Names | UsersOperation::RoleNames) {
         return Ok(if dialect == Dialect::V1 { bare(rows) } else { success(rows) });
     }
     let number = |name, default| {

@@ -1,7 +1,6 @@
 //! The v1 dialect of `/nacos/v1/cs/configs`: how a request is read and how an
 //! answer is written. The rules that other generations share are in `operations`.
 
-pub(crate) mod gone;
 pub(crate) mod listen;
 mod publish;
 
@@ -10,9 +9,7 @@ use std::cell::LazyCell;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED};
 use hyper::http::request::Parts;
 use quorate_core::command::Writer;
@@ -23,14 +20,14 @@ use quorate_core::store::Seen;
 use quorate_core::time::Revision;
 
 pub(crate) use self::publish::publish;
+use super::body::{self, Whole};
 use super::client::Client;
-use super::manage;
 use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{
     JSON, Refused, Response, TEXT, failed, forbid_caching, invalid, malformed, missing,
     never_guess, respond, stamp, value,
 };
-use super::{body, caller, check};
+use super::{caller, check};
 use crate::access::{Read, Write};
 use crate::app::App;
 use crate::client_log::{self, PersistLine, RequestLine};
@@ -209,20 +206,9 @@ const fn type_value(content_type: ContentType) -> HeaderValue {
 }
 
 /// A remove: `true` also when there was nothing.
-pub(crate) async fn remove<B>(app: App, client: Client, head: Parts, body: B) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
+pub(crate) async fn remove(app: App, client: Client, head: Parts, whole: Whole) -> Response {
     let start = Instant::now();
     let path = head.uri.path();
-    let whole = match body::read(&app, body, path).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
-    };
-    // A form may say that not this configuration is meant, but its release, or others.
-    if let Some(asked) = manage::of_form(&head, &whole) {
-        return Box::pin(manage::answer_form(app, client, asked, head, whole)).await;
-    }
     let form = body::form(&head.headers, &whole.bytes);
     let query = head.uri.query().unwrap_or_default();
     let (named, release, writer) = match read_remove(query, form, path, &head.headers, &client) {

@@ -42,7 +42,7 @@ pub(super) async fn metrics(request: ManageRequest) -> Result<Response, Trouble>
         };
         (ip.trim().to_owned(), key)
     };
-    let others = (request.what == ConfigOperation::ClientMetrics).then_some(PATIENCE);
+    let others = (request.operation == ConfigOperation::ClientMetrics).then_some(PATIENCE);
     let question = Question::ClientMetrics { ip, key };
     let answers: Vec<Map<String, Value>> = asked(&request, question, others).await;
     let merged: Map<String, Value> = answers.into_iter().flatten().collect();

@@ -116,7 +116,7 @@ impl NamespaceForm {
         pairs: &Pairs<'_>,
         id: Option<String>,
     ) -> Result<Self, Trouble> {
-        let name_of_name = match (request.dialect, request.what) {
+        let name_of_name = match (request.dialect, request.operation) {
             (Dialect::V1, super::ConfigOperation::NamespaceEdit) => "namespaceShowName",
             _ => "namespaceName",
         };

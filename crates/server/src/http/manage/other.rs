@@ -28,7 +28,7 @@ pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
         }
     };
     telemetry::set_level(&log_name, &log_level).map_err(Trouble::invalid)?;
-    Ok(match (request.dialect, request.what) {
+    Ok(match (request.dialect, request.operation) {
         (Dialect::V1, _) => respond(StatusCode::OK, &TEXT, "200"),
         (Dialect::V2, _) => rest(200, None, serde_json::Value::Null),
         (_, ConfigOperation::SetCoreLog) => success(serde_json::Value::Null),

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
-use quorate_core::command::{Cause, Describe, Writer};
-use quorate_core::content::ContentType;
-use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::kind::config::ConfigDatum;
+use quorate_core::command::{Cause, Writer};
+use quorate_core::key::NamespaceId;
 use quorate_raft::node::Node;
 use serde_json::{Map, Value, json};
 
@@ -24,7 +22,7 @@ use crate::budget::Share;
 use crate::clock;
 use crate::failure::Failure;
 use crate::operations::bulk::Policy;
-use crate::operations::config::{PublishRequest, check_fields};
+use crate::operations::config::{PublishRequest, archived, check_fields, unarchived};
 use crate::operations::search::{self, Filter, SearchHit, TextMatcher, Within};
 use crate::operations::waited::IsWaited;
 use crate::parameters;
@@ -39,7 +37,7 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
     let selection = read_selection(&request)?;
     // The reference cannot import an archive with tags in it: who wants them says so.
     let with_tags = request.dialect == Dialect::V1 || request.pairs()?.is("withTags", "true");
-    let is_old = request.what == ConfigOperation::Export;
+    let is_old = request.operation == ConfigOperation::Export;
     let format = if is_old { Format::Old } else { Format::New { with_tags } };
     let now = clock::unix_ms();
     let caller = request.client.caller.clone();
@@ -54,7 +52,7 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
         if !app.answers.take(&mut share, bytes) {
             return Err(Failure::AnswersInFlight.into());
         }
-        let items = found.iter().map(|(key, datum)| item(key, datum));
+        let items = found.iter().map(|(key, datum)| archived(key, datum));
         // Packing takes longer than finding: it ends with the request, too.
         let items = is_waited.during(items);
         let packed = archive::write(items, format, zip_time(now)).map_err(|error| {
@@ -125,20 +123,6 @@ fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
         tags: Vec::new(),
         types: Vec::new(),
     }))
-}
-
-fn item(key: &GroupKey, datum: &ConfigDatum) -> Item {
-    let detail = datum.detail();
-    Item {
-        group: key.group().to_owned(),
-        data_id: key.data_id().to_owned(),
-        content: datum.content(),
-        kind: datum.content_type().as_str().to_owned(),
-        app: Some(detail.app),
-        tags: Some(detail.tags),
-        description: detail.description,
-        encrypted_data_key: detail.encrypted_data_key,
-    }
 }
 
 /// Publishes what an archive holds. All of it is checked before anything is published.
@@ -229,20 +213,14 @@ fn imported(
     let wrong = |why: String| Trouble::invalid(format!("{name}: {why}"));
     let key = parameters::named(namespace.as_str(), &item.data_id, &item.group).map_err(wrong)?;
     parameters::content(&String::from_utf8_lossy(&item.content)).map_err(wrong)?;
-    let describe = Describe {
-        app: item.app,
-        tags: item.tags,
-        description: item.description,
-        encrypted_data_key: item.encrypted_data_key,
-        ..Describe::default()
-    };
+    let (content, content_type, describe) = unarchived(item);
     check_fields(&describe, &writer).map_err(|failure| wrong(failure.to_string()))?;
     Ok(PublishRequest {
-        content_type: ContentType::parse_or_text(&item.kind),
+        content_type,
         describe,
         presence: policy.presence(),
         cause: Cause::Import,
-        ..PublishRequest::new(caller.may(key)?, item.content, writer)
+        ..PublishRequest::new(caller.may(key)?, content, writer)
     })
 }
 

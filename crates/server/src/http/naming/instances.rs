@@ -182,7 +182,7 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, T
         let named = texts::places(&named).map_err(Trouble::invalid)?;
         (request.allowed(&parameters)?, parameters.metadata()?, named)
     };
-    let edit = if request.asked.what == NamingOperation::PutMetadata {
+    let edit = if request.asked.operation == NamingOperation::PutMetadata {
         MetadataEdit::Put
     } else {
         MetadataEdit::Take

@@ -28,7 +28,7 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     let is_v1 = request.is_v1();
     let clusters = parameters.text(if is_v1 { "clusters" } else { "clusterName" })?;
     let naming = &request.app.naming;
-    if request.asked.what == NamingOperation::Hosts {
+    if request.asked.operation == NamingOperation::Hosts {
         // Those who name none see the default cluster only; a blank name is all of them.
         let is_named = parameters.is_sent("clusterName");
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };

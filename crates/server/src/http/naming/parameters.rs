@@ -43,8 +43,8 @@ impl<'a> Parameters<'a> {
         let (clusters, ip) = (any(&["clusters"])?, any(&["ip"])?);
         // On lists this one may name several, and nothing is made of it. What is taken back has its name
         // already, whoever gave it.
-        let is_free = request.asked.what.names_clusters()
-            || request.asked.what == NamingOperation::Deregister;
+        let is_free = request.asked.operation.names_clusters()
+            || request.asked.operation == NamingOperation::Deregister;
         let cluster = if is_free { Cow::Borrowed("") } else { any(&["clusterName", "cluster"])? };
         let port = any(&["port", "checkPort"])?;
         let fits = || {
@@ -87,7 +87,7 @@ impl<'a> Parameters<'a> {
     }
 
     fn missing(&self, name: &str, kind: &str) -> Trouble {
-        Trouble::missing(match (self.request.is_v1(), self.request.asked.what.is_bound()) {
+        Trouble::missing(match (self.request.is_v1(), self.request.asked.operation.is_bound()) {
             (true, false) => format!("Param '{name}' is required."),
             (true, true) => format!("Parameter '{name}' is missing"),
             (false, _) => format!("Required parameter '{name}' type {kind} is not present"),

@@ -1,9 +1,7 @@
-//! What can be asked of naming, in which generation, what it needs, and whether the settings can switch it off.
-//! The paths are in [`table`](super::super::table).
+//! What can be asked of naming, and in which generation. Paths and needs are in
+//! [`table`](super::super::table).
 
 use super::super::envelope::Dialect;
-use super::super::v1::gone::{Compatibility, Switch};
-use crate::access::{Action, Area, Need};
 
 /// What can be asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,54 +74,6 @@ pub(crate) enum NamingOperation {
 }
 
 impl NamingOperation {
-    /// What whoever asks it needs to be allowed, before a parameter is read.
-    pub(in crate::http) const fn need(self) -> Need {
-        match self {
-            Self::List
-            | Self::Hosts
-            | Self::Detail
-            | Self::Statuses
-            | Self::Instances
-            | Self::Service
-            | Self::CatalogService
-            | Self::Subscribers
-            | Self::PublishersOf
-            | Self::SubscribersOf => Need::Keys(Action::Read),
-            Self::Names | Self::AllNames | Self::AllDomNames | Self::Services => Need::Rows,
-            Self::Register
-            | Self::RegisterOrBeat
-            | Self::Deregister
-            | Self::Beat
-            | Self::Update
-            | Self::Patch
-            | Self::PutMetadata
-            | Self::TakeMetadata
-            | Self::SetHealth
-            | Self::CreateService
-            | Self::UpdateService
-            | Self::RemoveService
-            | Self::SetCluster => Need::Keys(Action::Write),
-            Self::Clients | Self::Client | Self::Published | Self::Subscribed => {
-                Need::Area(Area::Clients, Action::Read)
-            }
-            Self::Switches | Self::PushState | Self::Responsible => {
-                Need::Area(Area::State, Action::Read)
-            }
-            Self::Members | Self::MemberStatus => Need::Area(Area::Members, Action::Read),
-            Self::SetSwitch | Self::SetLog => Need::Area(Area::Operations, Action::Write),
-            Self::Metrics
-            | Self::SelectorTypes
-            | Self::Greeting
-            | Self::Checkers
-            | Self::Unknown => Need::Open,
-        }
-    }
-
-    /// Whether it changes anything.
-    pub(crate) const fn writes(self) -> bool {
-        self.need().changes()
-    }
-
     /// Whether clients leave it to operators: what is registered by hand, and how services are.
     pub(in crate::http) const fn is_by_operators(self, dialect: Dialect) -> bool {
         matches!(
@@ -138,28 +88,6 @@ impl NamingOperation {
                 | Self::UpdateService
                 | Self::SetCluster
         ) || matches!(self, Self::Register | Self::Deregister) && dialect.is_v3()
-    }
-
-    /// Whether its answer is made of what all nodes know: one that started lately hears that first.
-    pub(super) const fn reads_services(self) -> bool {
-        let is_of_server = matches!(
-            self,
-            Self::SelectorTypes
-                | Self::Greeting
-                | Self::Checkers
-                | Self::PushState
-                | Self::Switches
-                | Self::Metrics
-                | Self::Members
-                | Self::MemberStatus
-                | Self::Unknown
-        );
-        !self.writes() && !is_of_server
-    }
-
-    /// Whether only operators may ask it: what clients of old generations can do is left to all.
-    pub(super) const fn is_for_operators(self, dialect: Dialect) -> bool {
-        self.is_of_server() || (self.writes() && dialect.is_v3())
     }
 
     /// Whether it changes how the server itself behaves.
@@ -188,42 +116,41 @@ impl NamingOperation {
     }
 }
 
-/// What becomes of a route when the settings switch old generations off. The text is what is
-/// recommended instead, or nothing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
-    /// It is of a generation that stays.
-    Lasting,
-    /// Of v1's clients, and stays; in v2 it goes with those of administrators.
-    Client(&'static str),
-    /// It goes with those of administrators.
-    Admin(&'static str),
-    /// It goes with those of the console.
-    Console(&'static str),
-}
-
 /// What is asked, and in which generation. The routes of v3's clients speak as v2 does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NamingRoute {
     pub(crate) dialect: Dialect,
-    pub(crate) what: NamingOperation,
-    pub(crate) class: Class,
+    pub(crate) operation: NamingOperation,
+    /// Whether it changes anything, by what its row needs.
+    pub(crate) writes: bool,
 }
 
 impl NamingRoute {
-    /// By which setting it goes.
-    pub(crate) const fn switch(self) -> Option<Switch> {
-        match self.class {
-            Class::Lasting => None,
-            Class::Client(_) if matches!(self.dialect, Dialect::V1) => None,
-            Class::Client(instead) | Class::Admin(instead) => Some((Compatibility::Admin, instead)),
-            Class::Console(instead) => Some((Compatibility::Console, instead)),
-        }
+    /// Whether its answer is made of what all nodes know: one that started lately hears that first.
+    pub(super) const fn reads_services(self) -> bool {
+        let is_of_server = matches!(
+            self.operation,
+            NamingOperation::SelectorTypes
+                | NamingOperation::Greeting
+                | NamingOperation::Checkers
+                | NamingOperation::PushState
+                | NamingOperation::Switches
+                | NamingOperation::Metrics
+                | NamingOperation::Members
+                | NamingOperation::MemberStatus
+                | NamingOperation::Unknown
+        );
+        !self.writes && !is_of_server
+    }
+
+    /// Whether only operators may ask it: what clients of old generations can do is left to all.
+    pub(super) const fn is_for_operators(self) -> bool {
+        self.operation.is_of_server() || (self.writes && self.dialect.is_v3())
     }
 
     /// Whether the name of a service must come with its group: these routes of v2 were taken from v1.
     pub(super) fn wants_grouped(self) -> bool {
         self.dialect == Dialect::V2
-            && matches!(self.what, NamingOperation::Beat | NamingOperation::Patch)
+            && matches!(self.operation, NamingOperation::Beat | NamingOperation::Patch)
     }
 }

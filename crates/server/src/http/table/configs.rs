@@ -1,129 +1,140 @@
-//! Configurations and namespaces, as administrators and consoles ask for them.
+//! Configurations and namespaces, as administrators and consoles ask for them. All are counted as `Other`.
 
-use hyper::Method;
-
-use super::{PathRoot, Row};
-use crate::http::envelope::Dialect;
+use super::row::{
+    ADMINISTER, Generation, KNOWN, OPEN, READ, ROWS, Row, WRITE, admin, console, read, table, write,
+};
+use crate::access::Area;
 use crate::http::manage::{ConfigOperation, ConfigRoute};
 use crate::http::route::Route;
 
 macro_rules! configs {
-    ($($method:ident $place:ident $path:literal $dialect:ident $operation:ident;)*) => {
-        pub(super) const ROWS: &[Row] = &[$(Row {
-            method: Method::$method,
-            place: PathRoot::$place,
-            path: $path,
-            route: Route::Manage(ConfigRoute {
-                dialect: Dialect::$dialect,
-                what: ConfigOperation::$operation,
-            }),
-        }),*];
+    ($(
+        $method:ident $place:ident $path:literal $([$name:literal = $value:literal])?
+        $generation:ident $operation:ident, $need:expr $(, $switch:expr)?;
+    )*) => {
+        table! {$(
+            $method $place $path $([$name = $value])? $generation Route::Manage(ConfigRoute {
+                dialect: Generation::$generation.dialect(),
+                operation: ConfigOperation::$operation,
+                writes: $need.changes(),
+            }), $need $(, $switch)?;
+        )*}
     };
 }
 
-configs! {
-    GET Both "/v1/console/namespaces" V1 NamespaceGet;
-    POST Both "/v1/console/namespaces" V1 NamespaceCreate;
-    PUT Both "/v1/console/namespaces" V1 NamespaceEdit;
-    DELETE Both "/v1/console/namespaces" V1 NamespaceRemove;
-    GET Context "/v1/core/ops/idInfo" V1 Ids;
-    PUT Context "/v1/core/ops/log" V1 SetCoreLog;
-    GET Context "/v1/cs/capacity" V1 Capacity;
-    POST Context "/v1/cs/capacity" V1 SetCapacity;
-    GET Context "/v1/cs/configs/catalog" V1 Catalog;
-    GET Context "/v1/cs/configs/listener" V1 ListenersOfKey;
-    GET Context "/v1/cs/health" V1 Health;
-    GET Context "/v1/cs/history" V1 HistoryRecord;
-    GET Context "/v1/cs/history/configs" V1 HistoryConfigs;
-    GET Context "/v1/cs/history/previous" V1 HistoryPrevious;
-    GET Context "/v1/cs/listener" V1 ListenersOfIp;
-    GET Context "/v1/cs/metrics/cluster" V1 ClientMetrics;
-    GET Context "/v1/cs/metrics/current" V1 ClientMetricsHere;
-    POST Context "/v1/cs/ops/data/removal" V1 Derby;
-    GET Context "/v1/cs/ops/derby" V1 Derby;
-    POST Context "/v1/cs/ops/localCache" V1 LocalCache;
-    PUT Context "/v1/cs/ops/log" V1 SetLog;
-    GET Both "/v2/console/namespace" V2 NamespaceGet;
-    POST Both "/v2/console/namespace" V2 NamespaceCreate;
-    PUT Both "/v2/console/namespace" V2 NamespaceEdit;
-    DELETE Both "/v2/console/namespace" V2 NamespaceRemove;
-    GET Both "/v2/console/namespace/list" V2 NamespaceList;
-    GET Context "/v2/core/loader/cluster" V2 LoaderCluster;
-    GET Context "/v2/core/loader/current" V2 Loader;
-    GET Context "/v2/core/loader/reloadClient" V2 ReloadClient;
-    GET Context "/v2/core/loader/reloadCurrent" V2 Reload;
-    GET Context "/v2/core/loader/smartReloadCluster" V2 ReloadSmart;
-    GET Context "/v2/core/ops/ids" V2 Ids;
-    PUT Context "/v2/core/ops/log" V2 SetCoreLog;
-    GET Context "/v2/cs/config" V2 Get;
-    POST Context "/v2/cs/config" V2 Publish;
-    DELETE Context "/v2/cs/config" V2 Remove;
-    GET Context "/v2/cs/config/searchDetail" V2 Search;
-    GET Context "/v2/cs/history" V2 HistoryRecord;
-    GET Context "/v2/cs/history/configs" V2 HistoryConfigs;
-    GET Context "/v2/cs/history/detail" V2 HistoryDetail;
-    GET Context "/v2/cs/history/list" V2 HistoryList;
-    GET Context "/v2/cs/history/previous" V2 HistoryPrevious;
-    GET Context "/v3/admin/core/loader/cluster" Admin LoaderCluster;
-    GET Context "/v3/admin/core/loader/current" Admin Loader;
-    POST Context "/v3/admin/core/loader/reloadClient" Admin ReloadClient;
-    POST Context "/v3/admin/core/loader/reloadCurrent" Admin Reload;
-    POST Context "/v3/admin/core/loader/smartReloadCluster" Admin ReloadSmart;
-    GET Context "/v3/admin/core/namespace" Admin NamespaceGet;
-    POST Context "/v3/admin/core/namespace" Admin NamespaceCreate;
-    PUT Context "/v3/admin/core/namespace" Admin NamespaceEdit;
-    DELETE Context "/v3/admin/core/namespace" Admin NamespaceRemove;
-    GET Context "/v3/admin/core/namespace/check" Admin NamespaceExists;
-    GET Context "/v3/admin/core/namespace/list" Admin NamespaceList;
-    GET Context "/v3/admin/core/ops/ids" Admin Ids;
-    PUT Context "/v3/admin/core/ops/log" Admin SetCoreLog;
-    GET Context "/v3/admin/cs/capacity" Admin Capacity;
-    POST Context "/v3/admin/cs/capacity" Admin SetCapacity;
-    GET Context "/v3/admin/cs/config" Admin Detail;
-    POST Context "/v3/admin/cs/config" Admin Publish;
-    DELETE Context "/v3/admin/cs/config" Admin Remove;
-    DELETE Context "/v3/admin/cs/config/batch" Admin RemoveMany;
-    GET Context "/v3/admin/cs/config/beta" Admin Beta;
-    DELETE Context "/v3/admin/cs/config/beta" Admin StopBeta;
-    POST Context "/v3/admin/cs/config/clone" Admin Clone;
-    GET Context "/v3/admin/cs/config/export" Admin ExportV2;
-    POST Context "/v3/admin/cs/config/import" Admin Import;
-    GET Context "/v3/admin/cs/config/list" Admin Search;
-    GET Context "/v3/admin/cs/config/listener" Admin ListenersOfKey;
-    PUT Context "/v3/admin/cs/config/metadata" Admin Describe;
-    GET Context "/v3/admin/cs/history" Admin HistoryRecord;
-    GET Context "/v3/admin/cs/history/configs" Admin HistoryConfigs;
-    GET Context "/v3/admin/cs/history/list" Admin HistoryList;
-    GET Context "/v3/admin/cs/history/previous" Admin HistoryPrevious;
-    GET Context "/v3/admin/cs/listener" Admin ListenersOfIp;
-    GET Context "/v3/admin/cs/metrics/cluster" Admin ClientMetrics;
-    GET Context "/v3/admin/cs/metrics/ip" Admin ClientMetricsHere;
-    GET Context "/v3/admin/cs/ops/derby" Admin Derby;
-    POST Context "/v3/admin/cs/ops/derby/import" Admin Derby;
-    POST Context "/v3/admin/cs/ops/localCache" Admin LocalCache;
-    PUT Context "/v3/admin/cs/ops/log" Admin SetLog;
-    GET Both "/v3/console/core/namespace" Console NamespaceGet;
-    POST Both "/v3/console/core/namespace" Console NamespaceCreate;
-    PUT Both "/v3/console/core/namespace" Console NamespaceEdit;
-    DELETE Both "/v3/console/core/namespace" Console NamespaceRemove;
-    GET Both "/v3/console/core/namespace/exist" Console NamespaceExists;
-    GET Both "/v3/console/core/namespace/list" Console NamespaceList;
-    GET Both "/v3/console/cs/config" Console Detail;
-    POST Both "/v3/console/cs/config" Console Publish;
-    DELETE Both "/v3/console/cs/config" Console Remove;
-    DELETE Both "/v3/console/cs/config/batchDelete" Console RemoveMany;
-    GET Both "/v3/console/cs/config/beta" Console Beta;
-    DELETE Both "/v3/console/cs/config/beta" Console StopBeta;
-    POST Both "/v3/console/cs/config/clone" Console Clone;
-    GET Both "/v3/console/cs/config/export" Console ExportV2;
-    GET Both "/v3/console/cs/config/export2" Console ExportV2;
-    POST Both "/v3/console/cs/config/import" Console Import;
-    GET Both "/v3/console/cs/config/list" Console Search;
-    GET Both "/v3/console/cs/config/listener" Console ListenersOfKey;
-    GET Both "/v3/console/cs/config/listener/ip" Console ListenersOfIp;
-    GET Both "/v3/console/cs/config/searchDetail" Console Search;
-    GET Both "/v3/console/cs/history" Console HistoryRecord;
-    GET Both "/v3/console/cs/history/configs" Console HistoryConfigs;
-    GET Both "/v3/console/cs/history/list" Console HistoryList;
-    GET Both "/v3/console/cs/history/previous" Console HistoryPrevious;
-}
+pub(super) const TABLE: &[Row] = configs! {
+    GET Both "/v1/console/namespaces" V1 NamespaceGet, KNOWN, console("GET /v3/console/core/namespace/list");
+    POST Both "/v1/console/namespaces" V1 NamespaceCreate, write(Area::Namespaces), console("POST /v3/console/core/namespace");
+    PUT Both "/v1/console/namespaces" V1 NamespaceEdit, ADMINISTER, console("PUT /v3/console/core/namespace");
+    DELETE Both "/v1/console/namespaces" V1 NamespaceRemove, write(Area::Namespaces), console("DELETE /v3/console/core/namespace");
+    GET Context "/v1/core/ops/idInfo" V1 Ids, KNOWN, admin("GET /v3/admin/core/ops/ids");
+    PUT Context "/v1/core/ops/log" V1 SetCoreLog, write(Area::Operations), admin("PUT /v3/admin/core/ops/log");
+    GET Context "/v1/cs/capacity" V1 Capacity, KNOWN, admin("GET /v3/admin/cs/capacity");
+    POST Context "/v1/cs/capacity" V1 SetCapacity, write(Area::Operations), admin("POST /v3/admin/cs/capacity");
+    GET Context "/v1/cs/configs" ["show" = "all"] V1 Detail, READ, console("GET /v3/console/cs/config");
+    GET Context "/v1/cs/configs" ["search" = "accurate"] V1 Search, ROWS, console("GET /v3/console/cs/config/list");
+    GET Context "/v1/cs/configs" ["search" = "blur"] V1 Search, ROWS, console("GET /v3/console/cs/config/list");
+    GET Context "/v1/cs/configs" ["beta" = "true"] V1 Beta, READ, console("GET /v3/console/cs/config/beta");
+    GET Context "/v1/cs/configs" ["export" = "true"] V1 Export, ROWS, console("GET /v3/console/cs/config/export");
+    GET Context "/v1/cs/configs" ["exportV2" = "true"] V1 ExportV2, ROWS, console("GET /v3/console/cs/config/export2");
+    POST Context "/v1/cs/configs" ["import" = "true"] V1 Import, WRITE, console("POST /v3/console/cs/config/import");
+    POST Context "/v1/cs/configs" ["clone" = "true"] V1 Clone, WRITE, console("POST /v3/console/cs/config/clone");
+    DELETE Context "/v1/cs/configs" ["delType" = "ids"] V1 RemoveMany, WRITE, console("DELETE /v3/console/cs/config/batchDelete");
+    DELETE Context "/v1/cs/configs" ["beta" = "true"] V1 StopBeta, WRITE, console("DELETE /v3/console/cs/config/beta");
+    GET Context "/v1/cs/configs/catalog" V1 Catalog, READ, admin("GET /v3/admin/cs/config");
+    GET Context "/v1/cs/configs/listener" V1 ListenersOfKey, READ, console("GET /v3/console/cs/config/listener");
+    GET Context "/v1/cs/health" V1 Health, OPEN, admin("");
+    GET Context "/v1/cs/history" V1 HistoryRecord, READ, console("GET /v3/console/cs/history");
+    GET Context "/v1/cs/history/configs" V1 HistoryConfigs, ROWS, console("GET /v3/console/cs/history/configs");
+    GET Context "/v1/cs/history/previous" V1 HistoryPrevious, READ, console("GET /v3/console/cs/history/previous");
+    GET Context "/v1/cs/listener" V1 ListenersOfIp, ROWS, console("GET /v3/console/cs/config/listener/ip");
+    GET Context "/v1/cs/metrics/cluster" V1 ClientMetrics, read(Area::Clients), admin("GET /v3/admin/cs/metrics/cluster");
+    GET Context "/v1/cs/metrics/current" V1 ClientMetricsHere, read(Area::Clients), admin("GET /v3/admin/cs/metrics/ip");
+    POST Context "/v1/cs/ops/data/removal" V1 Derby, read(Area::Operations), admin("GET /v3/admin/cs/ops/derby");
+    GET Context "/v1/cs/ops/derby" V1 Derby, read(Area::Operations), admin("GET /v3/admin/cs/ops/derby");
+    POST Context "/v1/cs/ops/localCache" V1 LocalCache, write(Area::Operations), admin("POST /v3/admin/cs/ops/localCache");
+    PUT Context "/v1/cs/ops/log" V1 SetLog, write(Area::Operations), admin("PUT /v3/admin/cs/ops/log");
+    GET Both "/v2/console/namespace" V2 NamespaceGet, KNOWN, console("GET /v3/console/core/namespace/list");
+    POST Both "/v2/console/namespace" V2 NamespaceCreate, write(Area::Namespaces), console("POST /v3/console/core/namespace");
+    PUT Both "/v2/console/namespace" V2 NamespaceEdit, ADMINISTER, console("PUT /v3/console/core/namespace");
+    DELETE Both "/v2/console/namespace" V2 NamespaceRemove, write(Area::Namespaces), console("DELETE /v3/console/core/namespace");
+    GET Both "/v2/console/namespace/list" V2 NamespaceList, KNOWN, console("GET /v3/console/core/namespace/list");
+    GET Context "/v2/core/loader/cluster" V2 LoaderCluster, read(Area::Clients), admin("GET /v3/admin/core/loader/cluster");
+    GET Context "/v2/core/loader/current" V2 Loader, read(Area::Clients), admin("GET /v3/admin/core/loader/current");
+    GET Context "/v2/core/loader/reloadClient" V2 ReloadClient, write(Area::Clients), admin("POST /v3/admin/core/loader/reloadClient");
+    GET Context "/v2/core/loader/reloadCurrent" V2 Reload, write(Area::Clients), admin("POST /v3/admin/core/loader/reloadCurrent");
+    GET Context "/v2/core/loader/smartReloadCluster" V2 ReloadSmart, write(Area::Clients), admin("POST /v3/admin/core/loader/smartReloadCluster");
+    GET Context "/v2/core/ops/ids" V2 Ids, KNOWN, admin("GET /v3/admin/core/ops/ids");
+    PUT Context "/v2/core/ops/log" V2 SetCoreLog, write(Area::Operations), admin("PUT /v3/admin/core/ops/log");
+    GET Context "/v2/cs/config" V2 Get, READ, admin("GET /v3/admin/cs/config");
+    POST Context "/v2/cs/config" V2 Publish, WRITE, admin("POST /v3/admin/cs/config");
+    DELETE Context "/v2/cs/config" V2 Remove, WRITE, admin("DELETE /v3/admin/cs/config");
+    GET Context "/v2/cs/config/searchDetail" V2 Search, ROWS, console("GET /v3/console/cs/config/searchDetail");
+    GET Context "/v2/cs/history" V2 HistoryRecord, READ, admin("GET /v3/admin/cs/history");
+    GET Context "/v2/cs/history/configs" V2 HistoryConfigs, ROWS, admin("GET /v3/admin/cs/history/configs");
+    GET Context "/v2/cs/history/detail" V2 HistoryDetail, READ;
+    GET Context "/v2/cs/history/list" V2 HistoryList, READ, admin("GET /v3/admin/cs/history/list");
+    GET Context "/v2/cs/history/previous" V2 HistoryPrevious, READ, admin("GET /v3/admin/cs/history/previous");
+    GET Context "/v3/admin/core/loader/cluster" V3Admin LoaderCluster, read(Area::Clients);
+    GET Context "/v3/admin/core/loader/current" V3Admin Loader, read(Area::Clients);
+    POST Context "/v3/admin/core/loader/reloadClient" V3Admin ReloadClient, write(Area::Clients);
+    POST Context "/v3/admin/core/loader/reloadCurrent" V3Admin Reload, write(Area::Clients);
+    POST Context "/v3/admin/core/loader/smartReloadCluster" V3Admin ReloadSmart, write(Area::Clients);
+    GET Context "/v3/admin/core/namespace" V3Admin NamespaceGet, KNOWN;
+    POST Context "/v3/admin/core/namespace" V3Admin NamespaceCreate, write(Area::Namespaces);
+    PUT Context "/v3/admin/core/namespace" V3Admin NamespaceEdit, ADMINISTER;
+    DELETE Context "/v3/admin/core/namespace" V3Admin NamespaceRemove, write(Area::Namespaces);
+    GET Context "/v3/admin/core/namespace/check" V3Admin NamespaceExists, KNOWN;
+    GET Context "/v3/admin/core/namespace/list" V3Admin NamespaceList, KNOWN;
+    GET Context "/v3/admin/core/ops/ids" V3Admin Ids, KNOWN;
+    PUT Context "/v3/admin/core/ops/log" V3Admin SetCoreLog, write(Area::Operations);
+    GET Context "/v3/admin/cs/capacity" V3Admin Capacity, KNOWN;
+    POST Context "/v3/admin/cs/capacity" V3Admin SetCapacity, write(Area::Operations);
+    GET Context "/v3/admin/cs/config" V3Admin Detail, READ;
+    POST Context "/v3/admin/cs/config" V3Admin Publish, WRITE;
+    DELETE Context "/v3/admin/cs/config" V3Admin Remove, WRITE;
+    DELETE Context "/v3/admin/cs/config/batch" V3Admin RemoveMany, WRITE;
+    GET Context "/v3/admin/cs/config/beta" V3Admin Beta, READ;
+    DELETE Context "/v3/admin/cs/config/beta" V3Admin StopBeta, WRITE;
+    POST Context "/v3/admin/cs/config/clone" V3Admin Clone, WRITE;
+    GET Context "/v3/admin/cs/config/export" V3Admin ExportV2, ROWS;
+    POST Context "/v3/admin/cs/config/import" V3Admin Import, WRITE;
+    GET Context "/v3/admin/cs/config/list" V3Admin Search, ROWS;
+    GET Context "/v3/admin/cs/config/listener" V3Admin ListenersOfKey, READ;
+    PUT Context "/v3/admin/cs/config/metadata" V3Admin Describe, WRITE;
+    GET Context "/v3/admin/cs/history" V3Admin HistoryRecord, READ;
+    GET Context "/v3/admin/cs/history/configs" V3Admin HistoryConfigs, ROWS;
+    GET Context "/v3/admin/cs/history/list" V3Admin HistoryList, READ;
+    GET Context "/v3/admin/cs/history/previous" V3Admin HistoryPrevious, READ;
+    GET Context "/v3/admin/cs/listener" V3Admin ListenersOfIp, ROWS;
+    GET Context "/v3/admin/cs/metrics/cluster" V3Admin ClientMetrics, read(Area::Clients);
+    GET Context "/v3/admin/cs/metrics/ip" V3Admin ClientMetricsHere, read(Area::Clients);
+    GET Context "/v3/admin/cs/ops/derby" V3Admin Derby, read(Area::Operations);
+    POST Context "/v3/admin/cs/ops/derby/import" V3Admin Derby, read(Area::Operations);
+    POST Context "/v3/admin/cs/ops/localCache" V3Admin LocalCache, write(Area::Operations);
+    PUT Context "/v3/admin/cs/ops/log" V3Admin SetLog, write(Area::Operations);
+    GET Both "/v3/console/core/namespace" V3Console NamespaceGet, KNOWN;
+    POST Both "/v3/console/core/namespace" V3Console NamespaceCreate, write(Area::Namespaces);
+    PUT Both "/v3/console/core/namespace" V3Console NamespaceEdit, ADMINISTER;
+    DELETE Both "/v3/console/core/namespace" V3Console NamespaceRemove, write(Area::Namespaces);
+    GET Both "/v3/console/core/namespace/exist" V3Console NamespaceExists, KNOWN;
+    GET Both "/v3/console/core/namespace/list" V3Console NamespaceList, KNOWN;
+    GET Both "/v3/console/cs/config" V3Console Detail, READ;
+    POST Both "/v3/console/cs/config" V3Console Publish, WRITE;
+    DELETE Both "/v3/console/cs/config" V3Console Remove, WRITE;
+    DELETE Both "/v3/console/cs/config/batchDelete" V3Console RemoveMany, WRITE;
+    GET Both "/v3/console/cs/config/beta" V3Console Beta, READ;
+    DELETE Both "/v3/console/cs/config/beta" V3Console StopBeta, WRITE;
+    POST Both "/v3/console/cs/config/clone" V3Console Clone, WRITE;
+    GET Both "/v3/console/cs/config/export" V3Console ExportV2, ROWS;
+    GET Both "/v3/console/cs/config/export2" V3Console ExportV2, ROWS;
+    POST Both "/v3/console/cs/config/import" V3Console Import, WRITE;
+    GET Both "/v3/console/cs/config/list" V3Console Search, ROWS;
+    GET Both "/v3/console/cs/config/listener" V3Console ListenersOfKey, READ;
+    GET Both "/v3/console/cs/config/listener/ip" V3Console ListenersOfIp, ROWS;
+    GET Both "/v3/console/cs/config/searchDetail" V3Console Search, ROWS;
+    GET Both "/v3/console/cs/history" V3Console HistoryRecord, READ;
+    GET Both "/v3/console/cs/history/configs" V3Console HistoryConfigs, ROWS;
+    GET Both "/v3/console/cs/history/list" V3Console HistoryList, READ;
+    GET Both "/v3/console/cs/history/previous" V3Console HistoryPrevious, READ;
+};

@@ -1,8 +1,7 @@
 //! What clients read and write of single configurations, the cluster, and signs of life.
 
-use hyper::Method;
-
-use super::{PathRoot, Row};
+use super::row::{KNOWN, OPEN, OWN, READ, ROWS, Row, WRITE, console, read, table, write};
+use crate::access::Area;
 use crate::http::audit::AuditRoute;
 use crate::http::changes::ChangesRoute;
 use crate::http::cluster::ClusterRoute;
@@ -18,145 +17,144 @@ use crate::http::users::{UsersOperation, UsersRoute};
 use crate::http::views::ViewRoute;
 
 /// Users in the forms of v1.
-const fn v1(what: UsersOperation) -> Route {
-    Users(UsersRoute { dialect: Dialect::V1, what })
+const fn v1(operation: UsersOperation) -> Route {
+    Users(UsersRoute { dialect: Dialect::V1, operation })
 }
 
 /// The same in those of v3.
-const fn v3(what: UsersOperation) -> Route {
-    Users(UsersRoute { dialect: Dialect::Admin, what })
+const fn v3(operation: UsersOperation) -> Route {
+    Users(UsersRoute { dialect: Dialect::Admin, operation })
 }
 
-macro_rules! other {
-    ($($method:ident $place:ident $path:literal $route:expr;)*) => {
-        pub(super) const ROWS: &[Row] = &[$(Row {
-            method: Method::$method,
-            place: PathRoot::$place,
-            path: $path,
-            route: $route,
-        }),*];
-    };
-}
+/// A known path with another method.
+pub(super) static WRONG_METHOD: &[Row; 1] = table! { GET Root "" Bare WrongMethod, OPEN; };
+/// Nothing is there.
+pub(super) static UNKNOWN: &[Row; 1] = table! { GET Root "" Bare Unknown, OPEN; };
 
-other! {
-    GET Context "" Welcome;
-    GET Both "/actuator/health" Liveness(ProbeForm::Spring);
-    GET Context "/actuator/prometheus" Metrics;
-    GET Root "/console" Console;
-    GET Context "/index.html" Welcome;
-    GET Root "/metrics" Metrics;
-    GET Context "/prometheus" Targets;
-    GET Root "/quorate/v1/access" Rights(RightsRoute::List);
-    POST Root "/quorate/v1/access" Rights(RightsRoute::Change);
-    GET Root "/quorate/v1/access/refusals" Rights(RightsRoute::Refusals);
-    GET Root "/quorate/v1/audit" Audit(AuditRoute::List);
-    GET Root "/quorate/v1/audit/check" Audit(AuditRoute::Check);
-    GET Root "/quorate/v1/backup" Cluster(ClusterRoute::BackupPart);
-    POST Root "/quorate/v1/backup" Cluster(ClusterRoute::BeginBackup);
-    POST Root "/quorate/v1/changes" Changes(ChangesRoute::Make);
-    POST Root "/quorate/v1/changes/rollback" Changes(ChangesRoute::Undo);
-    GET Root "/quorate/v1/cluster" Cluster(ClusterRoute::Status);
-    POST Root "/quorate/v1/cluster/change" Cluster(ClusterRoute::Change);
-    POST Root "/quorate/v1/cluster/check" Cluster(ClusterRoute::Check);
-    POST Root "/quorate/v1/cluster/join" Cluster(ClusterRoute::Join);
-    POST Root "/quorate/v1/cluster/keep" Cluster(ClusterRoute::Keep);
-    POST Root "/quorate/v1/cluster/snapshot" Cluster(ClusterRoute::Snapshot);
-    GET Root "/quorate/v1/configs" View(ViewRoute::Configs);
-    POST Root "/quorate/v1/configs/check" View(ViewRoute::Draft);
-    GET Root "/quorate/v1/configs/clients" View(ViewRoute::Clients);
-    GET Root "/quorate/v1/counts" View(ViewRoute::Counts);
-    GET Root "/quorate/v1/events" Events;
-    GET Root "/quorate/v1/history" View(ViewRoute::History);
-    POST Root "/quorate/v1/locks/acquire" Locks(LockRoute::Acquire);
-    POST Root "/quorate/v1/locks/release" Locks(LockRoute::Release);
-    POST Root "/quorate/v1/locks/renew" Locks(LockRoute::Renew);
-    GET Root "/quorate/v1/login" Browser(BrowserRoute::Issuers);
-    POST Root "/quorate/v1/login/begin" Browser(BrowserRoute::Begin);
-    POST Root "/quorate/v1/login/end" Browser(BrowserRoute::End);
-    GET Root "/quorate/v1/me" View(ViewRoute::Me);
-    GET Root "/quorate/v1/openapi.json" Changes(ChangesRoute::OpenApi);
-    GET Root "/quorate/v1/search" View(ViewRoute::Search);
-    GET Root "/quorate/v1/services" View(ViewRoute::Services);
-    GET Root "/quorate/v1/services/instances" View(ViewRoute::Instances);
-    POST Root "/quorate/v1/services/instances" View(ViewRoute::ChangeInstances);
-    GET Root "/quorate/v1/services/subscribers" View(ViewRoute::Subscribers);
-    POST Both "/v1/auth/login" Login;
-    POST Both "/v1/auth/permissions" v1(UsersOperation::Grant);
-    DELETE Both "/v1/auth/permissions" v1(UsersOperation::Revoke);
-    GET Both "/v1/auth/permissions" v1(UsersOperation::Permissions);
-    POST Both "/v1/auth/roles" v1(UsersOperation::Bind);
-    DELETE Both "/v1/auth/roles" v1(UsersOperation::Unbind);
-    GET Both "/v1/auth/roles" v1(UsersOperation::Roles);
-    GET Both "/v1/auth/roles/search" v1(UsersOperation::RoleNames);
-    POST Both "/v1/auth/users" v1(UsersOperation::Create);
-    DELETE Both "/v1/auth/users" v1(UsersOperation::Remove);
-    PUT Both "/v1/auth/users" v1(UsersOperation::SetPassword);
-    GET Both "/v1/auth/users" v1(UsersOperation::List);
-    POST Both "/v1/auth/users/admin" v1(UsersOperation::First);
-    POST Both "/v1/auth/users/login" Login;
-    GET Both "/v1/auth/users/search" v1(UsersOperation::Names);
-    GET Both "/v1/console/health/liveness" Liveness(ProbeForm::Text);
-    GET Both "/v1/console/health/readiness" Readiness(ProbeForm::Text);
-    GET Both "/v1/console/server/announcement" Announcement { is_old: true };
-    GET Both "/v1/console/server/guide" Announcement { is_old: true };
-    GET Both "/v1/console/server/state" ServerState(false);
-    GET Context "/v1/core/cluster/health" Members(MembersRoute::HealthV1);
-    GET Context "/v1/core/cluster/nodes" Members(MembersRoute::ListV1);
-    POST Context "/v1/core/cluster/report" Members(MembersRoute::Report);
-    GET Context "/v1/core/cluster/self" Members(MembersRoute::SelfV1);
-    POST Context "/v1/core/cluster/server/leave" Members(MembersRoute::ChangeV1);
-    GET Context "/v1/core/cluster/simple/nodes" Members(MembersRoute::Reachable);
-    POST Context "/v1/core/cluster/switch/lookup" Members(MembersRoute::ChangeV1);
-    POST Context "/v1/core/ops/raft" Cluster(ClusterRoute::Ops);
-    GET Context "/v1/cs/communication/configWatchers" Members(MembersRoute::Inner);
-    GET Context "/v1/cs/communication/dataChange" Members(MembersRoute::Inner);
-    GET Context "/v1/cs/communication/watcherConfigs" Members(MembersRoute::Inner);
-    GET Context "/v1/cs/configs" Get;
-    POST Context "/v1/cs/configs" Publish;
-    DELETE Context "/v1/cs/configs" Remove;
-    POST Context "/v1/cs/configs/listener" Listen;
-    GET Both "/v1/ns/raft/datum" RaftDatum;
-    GET Both "/v1/ns/raft/leader" RaftLeader;
-    GET Both "/v1/ns/raft/peer" RaftPeer;
-    GET Both "/v1/ns/raft/state" RaftState;
-    GET Both "/v2/console/health/liveness" Liveness(ProbeForm::Result);
-    GET Both "/v2/console/health/readiness" Readiness(ProbeForm::Result);
-    PUT Context "/v2/core/cluster/lookup" Members(MembersRoute::Change);
-    GET Context "/v2/core/cluster/node/list" Members(MembersRoute::List);
-    PUT Context "/v2/core/cluster/node/list" Members(MembersRoute::Change);
-    GET Context "/v2/core/cluster/node/self" Members(MembersRoute::This);
-    GET Context "/v2/core/cluster/node/self/health" Members(MembersRoute::Health);
-    DELETE Context "/v2/core/cluster/nodes" Members(MembersRoute::Change);
-    POST Context "/v2/core/ops/raft" Cluster(ClusterRoute::Ops);
-    PUT Context "/v3/admin/core/cluster/lookup" Members(MembersRoute::Change);
-    GET Context "/v3/admin/core/cluster/node/list" Members(MembersRoute::List);
-    PUT Context "/v3/admin/core/cluster/node/list" Members(MembersRoute::Change);
-    GET Context "/v3/admin/core/cluster/node/self" Members(MembersRoute::This);
-    POST Context "/v3/admin/core/ops/raft" Cluster(ClusterRoute::OpsV3);
-    GET Both "/v3/admin/core/ops/readiness" Readiness(ProbeForm::Result);
-    GET Both "/v3/admin/core/state" ServerState(true);
-    GET Both "/v3/admin/core/state/liveness" Liveness(ProbeForm::Result);
-    GET Both "/v3/admin/core/state/readiness" Readiness(ProbeForm::Result);
-    POST Both "/v3/auth/permission" v3(UsersOperation::Grant);
-    DELETE Both "/v3/auth/permission" v3(UsersOperation::Revoke);
-    GET Both "/v3/auth/permission" v3(UsersOperation::HasPermission);
-    GET Both "/v3/auth/permission/list" v3(UsersOperation::Permissions);
-    POST Both "/v3/auth/role" v3(UsersOperation::Bind);
-    DELETE Both "/v3/auth/role" v3(UsersOperation::Unbind);
-    GET Both "/v3/auth/role/list" v3(UsersOperation::Roles);
-    GET Both "/v3/auth/role/search" v3(UsersOperation::RoleNames);
-    POST Both "/v3/auth/user" v3(UsersOperation::Create);
-    DELETE Both "/v3/auth/user" v3(UsersOperation::Remove);
-    PUT Both "/v3/auth/user" v3(UsersOperation::SetPassword);
-    POST Both "/v3/auth/user/admin" v3(UsersOperation::First);
-    GET Both "/v3/auth/user/list" v3(UsersOperation::List);
-    POST Both "/v3/auth/user/login" Login;
-    GET Both "/v3/auth/user/search" v3(UsersOperation::Names);
-    GET Context "/v3/client/cs/config" GetV3;
-    GET Both "/v3/console/core/cluster/nodes" Members(MembersRoute::ListByKeyword);
-    GET Both "/v3/console/health/liveness" Liveness(ProbeForm::Result);
-    GET Both "/v3/console/health/readiness" Readiness(ProbeForm::Console);
-    GET Both "/v3/console/server/announcement" Announcement { is_old: false };
-    GET Both "/v3/console/server/guide" Announcement { is_old: false };
-    GET Both "/v3/console/server/state" ServerState(false);
-}
+// The first administrator is made by who is on the machine, which its handler looks at: there may be nobody yet
+// who could be asked for rights.
+pub(super) const TABLE: &[Row] = table! {
+    GET Context "" Bare Welcome, OPEN;
+    GET Both "/actuator/health" Bare Liveness(ProbeForm::Spring), OPEN;
+    GET Context "/actuator/prometheus" Bare Metrics, read(Area::Metrics);
+    GET Root "/console" Own Console, OPEN;
+    GET Root "/console/{*view}" Own Console, OPEN;
+    GET Context "/index.html" Bare Welcome, OPEN;
+    GET Root "/metrics" Own Metrics, read(Area::Metrics);
+    GET Context "/prometheus" Bare Targets, ROWS;
+    GET Context "/prometheus/namespaceId/{namespace}" Bare Targets, ROWS;
+    GET Context "/prometheus/namespaceId/{namespace}/service/{service}" Bare Targets, ROWS;
+    GET Root "/quorate/v1/access" Own Rights(RightsRoute::List), read(Area::Access);
+    POST Root "/quorate/v1/access" Own Rights(RightsRoute::Change), write(Area::Access);
+    GET Root "/quorate/v1/access/refusals" Own Rights(RightsRoute::Refusals), read(Area::Access);
+    GET Root "/quorate/v1/audit" Own Audit(AuditRoute::List), read(Area::Audit);
+    GET Root "/quorate/v1/audit/check" Own Audit(AuditRoute::Check), read(Area::Audit);
+    GET Root "/quorate/v1/backup" Own Cluster(ClusterRoute::BackupPart), read(Area::Backup);
+    POST Root "/quorate/v1/backup" Own Cluster(ClusterRoute::BeginBackup), write(Area::Backup);
+    POST Root "/quorate/v1/changes" Own Changes(ChangesRoute::Make), WRITE;
+    POST Root "/quorate/v1/changes/rollback" Own Changes(ChangesRoute::Undo), WRITE;
+    GET Root "/quorate/v1/cluster" Own Cluster(ClusterRoute::Status), read(Area::Members);
+    POST Root "/quorate/v1/cluster/change" Own Cluster(ClusterRoute::Change), write(Area::Members);
+    POST Root "/quorate/v1/cluster/check" Own Cluster(ClusterRoute::Check), write(Area::Operations);
+    POST Root "/quorate/v1/cluster/join" Own Cluster(ClusterRoute::Join), write(Area::Members);
+    POST Root "/quorate/v1/cluster/keep" Own Cluster(ClusterRoute::Keep), write(Area::Members);
+    POST Root "/quorate/v1/cluster/snapshot" Own Cluster(ClusterRoute::Snapshot), write(Area::Operations);
+    GET Root "/quorate/v1/configs" Own View(ViewRoute::Configs), ROWS;
+    POST Root "/quorate/v1/configs/check" Own View(ViewRoute::Draft), KNOWN;
+    GET Root "/quorate/v1/configs/clients" Own View(ViewRoute::Clients), READ;
+    GET Root "/quorate/v1/counts" Own View(ViewRoute::Counts), ROWS;
+    GET Root "/quorate/v1/events" Own Events, ROWS;
+    GET Root "/quorate/v1/history" Own View(ViewRoute::History), ROWS;
+    POST Root "/quorate/v1/locks/acquire" Own Locks(LockRoute::Acquire), WRITE;
+    POST Root "/quorate/v1/locks/release" Own Locks(LockRoute::Release), WRITE;
+    POST Root "/quorate/v1/locks/renew" Own Locks(LockRoute::Renew), WRITE;
+    GET Root "/quorate/v1/login" Own Browser(BrowserRoute::Issuers), OPEN;
+    POST Root "/quorate/v1/login/begin" Own Browser(BrowserRoute::Begin), OPEN;
+    POST Root "/quorate/v1/login/end" Own Browser(BrowserRoute::End), OPEN;
+    GET Root "/quorate/v1/me" Own View(ViewRoute::Me), KNOWN;
+    GET Root "/quorate/v1/openapi.json" Own Changes(ChangesRoute::OpenApi), OPEN;
+    GET Root "/quorate/v1/search" Own View(ViewRoute::Search), ROWS;
+    GET Root "/quorate/v1/services" Own View(ViewRoute::Services), ROWS;
+    GET Root "/quorate/v1/services/instances" Own View(ViewRoute::Instances), READ;
+    POST Root "/quorate/v1/services/instances" Own View(ViewRoute::ChangeInstances), WRITE;
+    GET Root "/quorate/v1/services/subscribers" Own View(ViewRoute::Subscribers), READ;
+    POST Both "/v1/auth/login" V1 Login, OPEN;
+    POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");
+    DELETE Both "/v1/auth/permissions" V1 v1(UsersOperation::Revoke), write(Area::Access), console("");
+    GET Both "/v1/auth/permissions" V1 v1(UsersOperation::Permissions), read(Area::Access), console("");
+    POST Both "/v1/auth/roles" V1 v1(UsersOperation::Bind), write(Area::Access), console("");
+    DELETE Both "/v1/auth/roles" V1 v1(UsersOperation::Unbind), write(Area::Access), console("");
+    GET Both "/v1/auth/roles" V1 v1(UsersOperation::Roles), read(Area::Access), console("");
+    GET Both "/v1/auth/roles/search" V1 v1(UsersOperation::RoleNames), read(Area::Access), console("");
+    POST Both "/v1/auth/users" V1 v1(UsersOperation::Create), write(Area::Access), console("");
+    DELETE Both "/v1/auth/users" V1 v1(UsersOperation::Remove), write(Area::Access), console("");
+    PUT Both "/v1/auth/users" V1 v1(UsersOperation::SetPassword), OWN, console("");
+    GET Both "/v1/auth/users" V1 v1(UsersOperation::List), read(Area::Access), console("");
+    POST Both "/v1/auth/users/admin" V1 v1(UsersOperation::First), OPEN, console("");
+    POST Both "/v1/auth/users/login" V1 Login, OPEN;
+    GET Both "/v1/auth/users/search" V1 v1(UsersOperation::Names), read(Area::Access), console("");
+    GET Both "/v1/console/health/liveness" V1 Liveness(ProbeForm::Text), OPEN;
+    GET Both "/v1/console/health/readiness" V1 Readiness(ProbeForm::Text), OPEN;
+    GET Both "/v1/console/server/announcement" V1 Announcement { is_old: true }, OPEN;
+    GET Both "/v1/console/server/guide" V1 Announcement { is_old: true }, OPEN;
+    GET Both "/v1/console/server/state" V1 ServerState(false), OPEN;
+    GET Context "/v1/core/cluster/health" V1 Members(MembersRoute::HealthV1), OPEN;
+    GET Context "/v1/core/cluster/nodes" V1 Members(MembersRoute::ListV1), read(Area::Members);
+    POST Context "/v1/core/cluster/report" V1 Members(MembersRoute::Report), OPEN;
+    GET Context "/v1/core/cluster/self" V1 Members(MembersRoute::SelfV1), read(Area::Members);
+    POST Context "/v1/core/cluster/server/leave" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
+    GET Context "/v1/core/cluster/simple/nodes" V1 Members(MembersRoute::Reachable), read(Area::Members);
+    POST Context "/v1/core/cluster/switch/lookup" V1 Members(MembersRoute::ChangeV1), write(Area::Members);
+    POST Context "/v1/core/ops/raft" V1 Cluster(ClusterRoute::Ops), write(Area::Members);
+    GET Context "/v1/cs/communication/configWatchers" V1 Members(MembersRoute::Inner), OPEN;
+    GET Context "/v1/cs/communication/dataChange" V1 Members(MembersRoute::Inner), OPEN;
+    GET Context "/v1/cs/communication/watcherConfigs" V1 Members(MembersRoute::Inner), OPEN;
+    GET Context "/v1/cs/configs" V1 Get, READ => Get;
+    POST Context "/v1/cs/configs" V1 Publish, WRITE => Publish;
+    DELETE Context "/v1/cs/configs" V1 Remove, WRITE => Remove;
+    POST Context "/v1/cs/configs/listener" V1 Listen, READ => Listen;
+    GET Both "/v1/ns/raft/datum" V1 RaftDatum, READ;
+    GET Both "/v1/ns/raft/leader" V1 RaftLeader, read(Area::State);
+    GET Both "/v1/ns/raft/peer" V1 RaftPeer, read(Area::State);
+    GET Both "/v1/ns/raft/state" V1 RaftState, read(Area::State);
+    GET Both "/v2/console/health/liveness" V2 Liveness(ProbeForm::Result), OPEN;
+    GET Both "/v2/console/health/readiness" V2 Readiness(ProbeForm::Result), OPEN;
+    PUT Context "/v2/core/cluster/lookup" V2 Members(MembersRoute::Change), write(Area::Members);
+    GET Context "/v2/core/cluster/node/list" V2 Members(MembersRoute::List), read(Area::Members);
+    PUT Context "/v2/core/cluster/node/list" V2 Members(MembersRoute::Change), write(Area::Members);
+    GET Context "/v2/core/cluster/node/self" V2 Members(MembersRoute::This), read(Area::Members);
+    GET Context "/v2/core/cluster/node/self/health" V2 Members(MembersRoute::Health), OPEN;
+    DELETE Context "/v2/core/cluster/nodes" V2 Members(MembersRoute::Change), write(Area::Members);
+    POST Context "/v2/core/ops/raft" V2 Cluster(ClusterRoute::Ops), write(Area::Members);
+    PUT Context "/v3/admin/core/cluster/lookup" V3Admin Members(MembersRoute::Change), write(Area::Members);
+    GET Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::List), read(Area::Members);
+    PUT Context "/v3/admin/core/cluster/node/list" V3Admin Members(MembersRoute::Change), write(Area::Members);
+    GET Context "/v3/admin/core/cluster/node/self" V3Admin Members(MembersRoute::This), read(Area::Members);
+    POST Context "/v3/admin/core/ops/raft" V3Admin Cluster(ClusterRoute::OpsV3), write(Area::Members);
+    GET Both "/v3/admin/core/ops/readiness" V3Admin Readiness(ProbeForm::Result), OPEN;
+    GET Both "/v3/admin/core/state" V3Admin ServerState(true), OPEN;
+    GET Both "/v3/admin/core/state/liveness" V3Admin Liveness(ProbeForm::Result), OPEN;
+    GET Both "/v3/admin/core/state/readiness" V3Admin Readiness(ProbeForm::Result), OPEN;
+    POST Both "/v3/auth/permission" V3Admin v3(UsersOperation::Grant), write(Area::Access);
+    DELETE Both "/v3/auth/permission" V3Admin v3(UsersOperation::Revoke), write(Area::Access);
+    GET Both "/v3/auth/permission" V3Admin v3(UsersOperation::HasPermission), read(Area::Access);
+    GET Both "/v3/auth/permission/list" V3Admin v3(UsersOperation::Permissions), read(Area::Access);
+    POST Both "/v3/auth/role" V3Admin v3(UsersOperation::Bind), write(Area::Access);
+    DELETE Both "/v3/auth/role" V3Admin v3(UsersOperation::Unbind), write(Area::Access);
+    GET Both "/v3/auth/role/list" V3Admin v3(UsersOperation::Roles), read(Area::Access);
+    GET Both "/v3/auth/role/search" V3Admin v3(UsersOperation::RoleNames), read(Area::Access);
+    POST Both "/v3/auth/user" V3Admin v3(UsersOperation::Create), write(Area::Access);
+    DELETE Both "/v3/auth/user" V3Admin v3(UsersOperation::Remove), write(Area::Access);
+    PUT Both "/v3/auth/user" V3Admin v3(UsersOperation::SetPassword), OWN;
+    POST Both "/v3/auth/user/admin" V3Admin v3(UsersOperation::First), OPEN;
+    GET Both "/v3/auth/user/list" V3Admin v3(UsersOperation::List), read(Area::Access);
+    POST Both "/v3/auth/user/login" V3Admin Login, OPEN;
+    GET Both "/v3/auth/user/search" V3Admin v3(UsersOperation::Names), read(Area::Access);
+    GET Context "/v3/client/cs/config" V3Client GetV3, READ => Get;
+    GET Both "/v3/console/core/cluster/nodes" V3Console Members(MembersRoute::ListByKeyword), read(Area::Members);
+    GET Both "/v3/console/health/liveness" V3Console Liveness(ProbeForm::Result), OPEN;
+    GET Both "/v3/console/health/readiness" V3Console Readiness(ProbeForm::Console), OPEN;
+    GET Both "/v3/console/server/announcement" V3Console Announcement { is_old: false }, OPEN;
+    GET Both "/v3/console/server/guide" V3Console Announcement { is_old: false }, OPEN;
+    GET Both "/v3/console/server/state" V3Console ServerState(false), OPEN;
+};

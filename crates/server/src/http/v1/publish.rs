@@ -5,15 +5,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use hyper::body::Body;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use quorate_core::key::GroupKey;
 
+use super::super::body::{self, Whole};
 use super::super::client::Client;
 use super::super::options::{self, InvalidOption, Options};
 use super::super::response::{JSON, Refused, Response, invalid, json, malformed, stamp};
-use super::super::{body, caller, check, manage};
+use super::super::{caller, check};
 use super::{done, not_done, optional, required, writer};
 use crate::app::App;
 use crate::client_log::{self, PersistLine, RequestLine};
@@ -30,17 +30,7 @@ pub(super) struct PublishForm {
 }
 
 /// Publishes one configuration.
-pub(crate) async fn publish<B>(app: App, client: Client, head: Parts, body: B) -> Response
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let whole = match body::read(&app, body, head.uri.path()).await {
-        Ok(whole) => whole,
-        Err(refused) => return *refused,
-    };
-    if let Some(asked) = manage::of_form(&head, &whole) {
-        return Box::pin(manage::answer_form(app, client, asked, head, whole)).await;
-    }
+pub(crate) async fn publish(app: App, client: Client, head: Parts, whole: Whole) -> Response {
     let start = Instant::now();
     let requester = caller::app(&head.headers).map(str::to_owned);
     // The body is dropped once it is read, its share of the budget when the answer is there.

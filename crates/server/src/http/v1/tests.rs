@@ -1,6 +1,7 @@
 //! Reading of requests and the answer of a get, without a node. What needs one is in
 //! `tests/conformance`.
 
+use bytes::Bytes;
 use quorate_core::command::{
     Cause, Command, Describe, ExpectedMd5, Presence, Proposal, ProposalId, Publish,
 };

@@ -27,16 +27,17 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     let key = request.allowed(&parameters)?;
     let is_v1 = request.is_v1();
     let clusters = parameters.text(if is_v1 { "clusters" } else { "clusterName" })?;
+    let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let naming = &request.app.naming;
     if request.asked.operation == NamingOperation::Hosts {
         // Those who name none see the default cluster only; a blank name is all of them.
         let is_named = parameters.is_sent("clusterName");
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };
         let clusters = clusters.as_deref().unwrap_or(unnamed).into();
+        // The reference reads the flag here, and does not go by it.
         let filter = Filter { clusters, healthy_only: false };
         return Ok(enveloped(&naming.info(&key, InfoForm::Hosts, &filter)));
     }
-    let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let filter = Filter { clusters: clusters.unwrap_or_default().into(), healthy_only };
     let port =
         check::port(&parameters.text(if is_v1 { "udpPort" } else { "port" })?.unwrap_or_default());

@@ -6,8 +6,15 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tonic::Request;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::transport::Endpoint;
+use tonic_prost::ProstCodec;
 
-use crate::harness::{Answer, Cluster, GrpcClient, Key, Options, READY, wait_until, within};
+use crate::harness::{
+    Answer, Cluster, GrpcClient, Key, Options, READY, payload, wait_until, within,
+};
 use crate::rights::{Guarded, config};
 
 const PAGE: (&str, &str) = ("Origin", "http://other.example");
@@ -314,6 +321,69 @@ async fn many_read_a_large_content_at_once() {
         assert!(answer.is_success());
     });
     join_all(readers).await;
+}
+
+/// Asks for a content over gRPC, and takes no more of the answer than its head and a small window.
+async fn queried_and_not_read(address: SocketAddr) -> impl Sized {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let channel = endpoint.initial_stream_window_size(4096).connect().await.unwrap();
+    let client = GrpcClient::set_up_by(channel.clone()).await.unwrap();
+    let body = json!({"dataId": "large", "group": "G"}).to_string();
+    let request = Request::new(payload("ConfigQueryRequest", body));
+    let mut grpc = Grpc::new(channel);
+    grpc.ready().await.unwrap();
+    let path = PathAndQuery::from_static("/Request/request");
+    let answer = grpc.server_streaming(request, path, ProstCodec::<_, ()>::default()).await;
+    (client, answer.unwrap())
+}
+
+/// There is room for two copies. Those who come after them wait, and are refused in the end.
+#[tokio::test]
+async fn issue_14_grpc_readers_of_a_large_content_do_not_fill_the_memory() {
+    const CONTENT: usize = 4 << 20;
+    const READERS: usize = 64;
+    let options = Options::default()
+        .with("--form-body-max-bytes", "5MiB")
+        .with("--body-in-flight-max-bytes", "10MiB")
+        .with("--proposal-deadline", "2s");
+    let cluster = Cluster::alone(&options).await;
+    let (node, key) = (&cluster.nodes()[0], Key::new("large"));
+    cluster.client(0).publish(&key, &"x".repeat(CONTENT)).await.acknowledged();
+    let before = node.resident_bytes();
+    let readers = join_all((0..READERS).map(|_| queried_and_not_read(node.grpc())));
+    let readers = within("an answer for each", READY, readers).await;
+    let grown = node.resident_bytes().saturating_sub(before);
+    assert!(grown < (READERS / 2 * CONTENT) as u64, "{} MiB", grown >> 20);
+    // The room comes back when they have gone.
+    drop(readers);
+    let length = || async {
+        let mut client = GrpcClient::set_up(node.grpc()).await.ok()?;
+        Some(client.query(&key).await.ok()??.len())
+    };
+    assert_eq!(wait_until("room for an answer", READY, length).await, CONTENT);
+}
+
+/// The list of v3's clients does not go by the flag, and reads it as the others do.
+#[tokio::test]
+async fn issue_14_what_is_no_flag_is_refused_by_the_list_of_v3() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(0);
+    let ill = "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=9&healthy=false";
+    for path in [ill, "/nacos/v1/ns/instance?serviceName=s&ip=127.0.0.1&port=10"] {
+        assert_eq!(client.call("POST", path).await.unwrap().text(), "ok");
+    }
+    let list = async |flag: &str| {
+        let path = format!("/nacos/v3/client/ns/instance/list?serviceName=s&healthyOnly={flag}");
+        let answer = client.get_path(&path).await.unwrap();
+        (answer.status, serde_json::from_str::<Value>(answer.text()).unwrap()["data"].take())
+    };
+    for flag in ["", "1", "true", "false"] {
+        let (status, hosts) = list(flag).await;
+        assert_eq!((status, hosts.as_array().map(Vec::len)), (200, Some(2)), "{flag}: {hosts}");
+    }
+    for flag in ["x", "t"] {
+        assert_eq!(list(flag).await, (400, json!(format!("Invalid boolean value [{flag}]"))));
+    }
 }
 
 /// The reference wants an empty id then; scripts that were written for this server send none.

@@ -224,20 +224,34 @@ mod tests {
         fn service_changed(&self, _: &ServiceKey) {}
     }
 
+    fn subscriber(client: &str) -> Subscriber {
+        let (ip, agent, app, clusters) = Default::default();
+        Subscriber { client: client.to_owned(), ip, port: 0, agent, app, clusters }
+    }
+
+    /// A connection takes its outbox when it is told, and that comes before this lock in the order.
+    #[test]
+    fn issue_14_listeners_are_told_outside_the_lock() {
+        struct Looking(Arc<Subscriptions>, Mutex<Vec<bool>>);
+        impl Listener for Looking {
+            fn service_changed(&self, _: &ServiceKey) {
+                self.1.lock().push(self.0.0.is_locked());
+            }
+        }
+        let (all, service) =
+            (Arc::<Subscriptions>::default(), ServiceKey::new("public", "G", "s").unwrap());
+        let listener = Arc::new(Looking(Arc::clone(&all), Mutex::default()));
+        assert!(all.enter(&service, subscriber("x"), Arc::<Looking>::clone(&listener)));
+        all.tell(&service);
+        assert_eq!(*listener.1.lock(), [false]);
+    }
+
     #[test]
     fn a_subscriber_counts_once_for_each_service() {
         let all = Subscriptions::default();
         let services = ["a", "b"].map(|name| ServiceKey::new("public", "G", name).unwrap());
         for (service, client) in [(0, "x"), (0, "x"), (0, "y"), (1, "x")] {
-            let subscriber = Subscriber {
-                client: client.to_owned(),
-                ip: String::new(),
-                port: 0,
-                agent: String::new(),
-                app: String::new(),
-                clusters: String::new(),
-            };
-            assert!(all.enter(&services[service], subscriber, Arc::new(Deaf)));
+            assert!(all.enter(&services[service], subscriber(client), Arc::new(Deaf)));
         }
         assert_eq!(all.count(), 3);
         for (client, left) in [("x", 2), ("x", 2), ("y", 1)] {

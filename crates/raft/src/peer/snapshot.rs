@@ -116,6 +116,7 @@ pub(super) async fn send(
         sent = sending => sent,
     };
     let vote = sent.map_err(|status: Status| {
+        tracing::info!(node, index, why = status.message(), "a snapshot is given up");
         if status.code() == Code::Unavailable {
             StreamingError::Unreachable(Unreachable::from_string(status))
         } else {

@@ -18,7 +18,14 @@ const AFTERWARDS: Duration = Duration::from_secs(5);
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Underway(Mutex<BTreeMap<NodeId, Transfer>>);
+pub(crate) struct Underway(Mutex<Transfers>);
+
+#[derive(Debug, Default)]
+struct Transfers {
+    by_node: BTreeMap<NodeId, Transfer>,
+    /// The last entry that was given up to be purged.
+    purged: LogIndex,
+}
 
 #[derive(Debug)]
 struct Transfer {
@@ -64,11 +71,13 @@ impl Transfer {
 }
 
 impl Underway {
-    /// A snapshot up to this index is being sent to a node.
+    /// A snapshot up to this index is being sent to a node. It is outrun from the start when the log was
+    /// purged beyond it since Raft chose it.
     pub(super) fn begin(&self, to: NodeId, index: LogIndex, size_bytes: u64) -> Hold {
-        let (is_outrun, moved) = (AtomicBool::new(false), Mutex::new(None));
+        let mut transfers = self.0.lock();
+        let (is_outrun, moved) = (AtomicBool::new(index < transfers.purged), Mutex::new(None));
         let sent = Arc::new(Sent { index, size_bytes, is_outrun, moved });
-        self.0.lock().insert(to, Transfer { sent: Arc::clone(&sent), ended: None });
+        transfers.by_node.insert(to, Transfer { sent: Arc::clone(&sent), ended: None });
         Hold(sent)
     }
 
@@ -83,7 +92,7 @@ impl Underway {
         beyond: impl Fn(u64) -> Option<LogIndex>,
     ) -> LogIndex {
         let all: Vec<_> = {
-            let mut all = self.0.lock();
+            let all = &mut self.0.lock().by_node;
             all.retain(|_, transfer| transfer.is_current());
             all.values().map(|transfer| Arc::clone(&transfer.sent)).collect()
         };
@@ -94,8 +103,11 @@ impl Underway {
         let kept = all.iter().filter(is_taken);
         let kept = kept.map(|sent| beyond(sent.size_bytes).unwrap_or(0).max(sent.index));
         let upto = kept.fold(wanted, LogIndex::min);
-        for sent in all.iter().filter(|sent| sent.index < upto) {
-            sent.is_outrun.store(true, Ordering::Relaxed);
+        // Under one lock, so that a transfer that begins meanwhile learns it in one way or the other.
+        let mut transfers = self.0.lock();
+        transfers.purged = transfers.purged.max(upto);
+        for transfer in transfers.by_node.values().filter(|transfer| transfer.sent.index < upto) {
+            transfer.sent.is_outrun.store(true, Ordering::Relaxed);
         }
         upto
     }
@@ -110,7 +122,7 @@ mod tests {
         let underway = Underway::default();
         // An entry a byte, the last one is 1000.
         let beyond = |bytes: u64| 1000_u64.checked_sub(bytes);
-        assert_eq!(underway.purged_up_to(990, beyond), 990);
+        assert_eq!(underway.purged_up_to(200, beyond), 200);
         let long = underway.begin(1, 500, 600);
         assert_eq!(underway.purged_up_to(400, beyond), 400);
         long.moved();
@@ -129,6 +141,15 @@ mod tests {
         assert_eq!(underway.purged_up_to(990, beyond), 600, "Raft has not taken over yet");
         tokio::time::advance(AFTERWARDS).await;
         assert_eq!(underway.purged_up_to(990, beyond), 990);
+    }
+
+    /// Raft hands out its snapshot, a newer one is finished and the log purged, and then the transfer begins.
+    #[tokio::test(start_paused = true)]
+    async fn issue_13_a_snapshot_that_the_log_has_left_is_not_begun() {
+        let underway = Underway::default();
+        assert_eq!(underway.purged_up_to(30, |_| None), 30);
+        assert!(underway.begin(1, 7, 10_000).is_outrun());
+        assert!(!underway.begin(1, 30, 10_000).is_outrun());
     }
 
     #[tokio::test(start_paused = true)]

@@ -98,7 +98,7 @@ impl Ends {
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let servers = servers.build().map_err(|error| general(&error))?;
         let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider));
-        let clients = Named(clients.build().map_err(|error| general(&error))?);
+        let clients = NodeVerifier(clients.build().map_err(|error| general(&error))?);
         check(&own, &*servers, &clients)?;
         let own = Arc::new(SingleCertAndKey::from(own));
         let versions = &[&version::TLS13];
@@ -140,9 +140,9 @@ pub(crate) fn name() -> Result<ServerName<'static>, Error> {
 
 /// Takes who has a certificate of the authorities with the name of a node.
 #[derive(Debug)]
-struct Named(Arc<dyn ClientCertVerifier>);
+struct NodeVerifier(Arc<dyn ClientCertVerifier>);
 
-impl ClientCertVerifier for Named {
+impl ClientCertVerifier for NodeVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.0.root_hint_subjects()
     }

@@ -36,13 +36,13 @@ pub(crate) struct Receiver {
 
 #[derive(Debug)]
 struct Receiving {
-    what: What,
+    arrived: Arrived,
     /// When a sender last said something of it, or this process started.
     touched: Instant,
 }
 
 #[derive(Debug)]
-enum What {
+enum Arrived {
     /// What an earlier process left, if anything.
     Unread,
     Partial(Partial),
@@ -132,7 +132,7 @@ impl Partial {
 
 impl Receiver {
     pub(crate) fn new(dir: &SnapshotDir) -> Self {
-        let slot = Receiving { what: What::Unread, touched: Instant::now() };
+        let slot = Receiving { arrived: Arrived::Unread, touched: Instant::now() };
         Self { path: dir.partial(), slot: Mutex::new(slot) }
     }
 
@@ -142,24 +142,24 @@ impl Receiver {
         let slot = self.slot.try_lock();
         let mut slot = slot.ok_or_else(|| Status::unavailable("a part is being written"))?;
         slot.touched = Instant::now();
-        if let What::Whole(whole) = &slot.what {
+        if let Arrived::Whole(whole) = &slot.arrived {
             if whole.position == message.meta.last_log_id {
                 return Ok(Next::Await(whole.clone()));
             }
             if !whole.has_ended() {
                 return Err(Status::unavailable("another snapshot is being installed"));
             }
-            slot.what = What::Unread;
+            slot.arrived = Arrived::Unread;
         }
-        let mut partial = match std::mem::replace(&mut slot.what, What::Unread) {
-            What::Partial(partial) => partial,
-            What::Unread | What::Whole(_) => {
+        let mut partial = match std::mem::replace(&mut slot.arrived, Arrived::Unread) {
+            Arrived::Partial(partial) => partial,
+            Arrived::Unread | Arrived::Whole(_) => {
                 Partial::open(&self.path).map_err(|error| refused(&error))?
             }
         };
         let term = message.vote.leader_id.term;
         if term < partial.term {
-            slot.what = What::Partial(partial);
+            slot.arrived = Arrived::Partial(partial);
             return Err(Status::unavailable("a later leader sends a snapshot"));
         }
         partial.term = term;
@@ -175,22 +175,22 @@ impl Receiver {
         // The end is told apart from the last part: by then the sender knows that this is its file.
         let is_end = message.bytes.is_empty() && message.offset == Some(message.size_bytes);
         if !is_end || held.bytes != message.size_bytes {
-            slot.what = What::Partial(partial);
+            slot.arrived = Arrived::Partial(partial);
             return Ok(Next::Held(held));
         }
         let (tell, outcome) = watch::channel(None);
         let whole = Installing { position: message.meta.last_log_id, held, outcome };
-        slot.what = What::Whole(whole.clone());
+        slot.arrived = Arrived::Whole(whole.clone());
         Ok(Next::Install(tell, whole))
     }
 
     /// The sender of this knows how it ended.
     pub(super) fn end(&self, ended: &Installing) {
         let mut slot = self.slot.lock();
-        if let What::Whole(whole) = &slot.what
+        if let Arrived::Whole(whole) = &slot.arrived
             && whole.outcome.same_channel(&ended.outcome)
         {
-            slot.what = What::Unread;
+            slot.arrived = Arrived::Unread;
         }
     }
 
@@ -205,7 +205,7 @@ impl Receiver {
         if !slot.is_left() {
             return;
         }
-        (slot.what, slot.touched) = (What::Unread, Instant::now());
+        (slot.arrived, slot.touched) = (Arrived::Unread, Instant::now());
         if !self.path.exists() {
             return;
         }
@@ -220,7 +220,7 @@ impl Receiver {
 
 impl Receiving {
     fn is_left(&self) -> bool {
-        let is_busy = matches!(&self.what, What::Whole(whole) if !whole.has_ended());
+        let is_busy = matches!(&self.arrived, Arrived::Whole(whole) if !whole.has_ended());
         !is_busy && self.touched.elapsed() > KEPT
     }
 }

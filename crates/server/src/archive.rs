@@ -20,6 +20,8 @@ use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
+/// Each of these ends a line of the old metadata.
+const OLD_LINE_ENDS: [char; 3] = ['\r', '\n', '|'];
 
 /// Most configurations of an archive that is read.
 const MAX_ENTRIES: usize = 20_000;
@@ -33,7 +35,8 @@ const MAX_ENTRY_BYTES: usize = 30 * 1024 * 1024;
 /// How an archive describes its entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// `.meta.yml`: lines with the application, where there is one.
+    /// `.meta.yml`: lines with the application, where there is one. An archive with an application
+    /// that no such line can hold gets the newer form, which importers of both kinds take.
     Old,
     /// `.metadata.yml`, for each configuration.
     New {
@@ -173,7 +176,7 @@ fn text_of(name: &str, content: Option<String>) -> Result<String, ArchiveError> 
 /// The form of 1.x, or none at all.
 fn old(entries: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let mut apps = BTreeMap::new();
-    for line in metadata.split(['\r', '\n', '|']).filter(|line| !line.is_empty()) {
+    for line in metadata.split(OLD_LINE_ENDS).filter(|line| !line.is_empty()) {
         match line.split('=').collect::<Vec<_>>().as_slice() {
             [name, app] => drop(apps.insert((*name).to_owned(), (*app).to_owned())),
             _ => return Err(ArchiveError::Metadata(format!("no line name=application: {line}"))),
@@ -301,6 +304,8 @@ pub(crate) fn write(
         Ok(())
     };
     let mut names = BTreeSet::new();
+    let with_tags = format == Format::New { with_tags: true };
+    let mut lines = (format == Format::Old).then(String::new);
     let mut metadata = String::new();
     for item in items {
         let name = format!("{}/{}", item.group, item.data_id);
@@ -308,30 +313,34 @@ pub(crate) fn write(
             return Err(ArchiveError::Twice(twice));
         }
         put(&name, &item.content)?;
-        describe(&item, format, &mut metadata);
+        lines = lines.and_then(|lines| Some(lines + &old_line(&item)?));
+        let tags = item.tags.filter(|_| with_tags);
+        describe(&Item { tags, ..item }, &mut metadata);
     }
-    match format {
-        Format::Old if metadata.is_empty() => {}
-        Format::Old => put(OLD_METADATA, metadata.as_bytes())?,
-        Format::New { .. } if metadata.is_empty() => put(METADATA, b"metadata: []\n")?,
-        Format::New { .. } => put(METADATA, format!("metadata:\n{metadata}").as_bytes())?,
+    match lines {
+        Some(lines) if lines.is_empty() => {}
+        Some(lines) => put(OLD_METADATA, lines.as_bytes())?,
+        None if metadata.is_empty() => put(METADATA, b"metadata: []\n")?,
+        None => put(METADATA, format!("metadata:\n{metadata}").as_bytes())?,
     }
     Ok(zip.finish()?.into_inner())
 }
 
-/// Adds what the metadata says of one configuration.
-fn describe(item: &Item, format: Format, into: &mut String) {
+/// What the old metadata says of one configuration, if it can: its lines have no quotes.
+fn old_line(item: &Item) -> Option<String> {
+    let Some(app) = item.app.as_deref().filter(|app| !app.trim().is_empty()) else {
+        return Some(String::new());
+    };
+    let name = old_name(&item.group, &item.data_id);
+    (!app.contains(OLD_LINE_ENDS) && !app.contains('=')).then(|| format!("{name}={app}\r\n"))
+}
+
+/// Adds what the newer metadata says of one configuration.
+fn describe(item: &Item, into: &mut String) {
     let Item { group, data_id, content: _, kind, app, tags, description, encrypted_data_key } =
         item;
     let app = app.as_deref().unwrap_or_default();
-    let Format::New { with_tags } = format else {
-        if !app.trim().is_empty() {
-            into.push_str(&old_name(group, data_id));
-            into.extend(["=", app, "\r\n"]);
-        }
-        return;
-    };
-    let tags = tags.as_deref().filter(|_| with_tags).unwrap_or_default();
+    let tags = tags.as_deref().unwrap_or_default();
     // In the order of their names; one that is empty is left out, but for the application.
     let fields = [
         ("configTags", tags),

@@ -152,6 +152,23 @@ fn what_is_written_is_as_the_reference_writes_it() {
 }
 
 #[test]
+fn issue_14_an_application_that_no_line_holds_is_exported_in_the_newer_form() {
+    for app in ["a=b", "a|b", "a\nG.other.app=b", "a\rb"] {
+        let item = |data_id: &str, app: &str| Item {
+            group: "G".to_owned(),
+            data_id: data_id.to_owned(),
+            content: "1".into(),
+            kind: "text".to_owned(),
+            app: Some(app.to_owned()),
+            ..Item::default()
+        };
+        let items = [item("first", "shop"), item("second", app), item("other", "till")];
+        let written = write(items.clone(), Format::Old, DateTime::default()).unwrap();
+        assert_eq!(read(&written, &mut |_| true).unwrap().items, items, "{app:?}");
+    }
+}
+
+#[test]
 fn scalars_are_quoted_where_they_must_be() {
     for (text, want) in [
         ("plain", "plain"),

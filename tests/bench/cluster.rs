@@ -30,6 +30,8 @@ pub(crate) enum Kind {
     Rnacos,
     /// The bare hyper server.
     Echo,
+    /// Nothing but one `send` for each held poll.
+    Sends,
 }
 
 impl Kind {
@@ -39,7 +41,13 @@ impl Kind {
             Self::Etcd => "etcd",
             Self::Rnacos => "r-nacos",
             Self::Echo => "echo",
+            Self::Sends => "sends",
         }
+    }
+
+    /// Whether it is this program itself: one process, which chooses its port and stores nothing.
+    pub(crate) const fn is_bare(self) -> bool {
+        matches!(self, Self::Echo | Self::Sends)
     }
 
     /// The counter of fsyncs of the write-ahead log, in the metrics of each node.
@@ -47,7 +55,7 @@ impl Kind {
         match self {
             Self::Quorate => Some("quorate_log_fsyncs_total"),
             Self::Etcd => Some("etcd_disk_wal_fsync_duration_seconds_count"),
-            Self::Rnacos | Self::Echo => None,
+            Self::Rnacos | Self::Echo | Self::Sends => None,
         }
     }
 }
@@ -84,7 +92,7 @@ impl Cluster {
             Kind::Quorate => nodes::launches(count, directory.path())?,
             Kind::Etcd => etcd::launches(count, directory.path())?,
             Kind::Rnacos => rnacos::launches(count, directory.path())?,
-            Kind::Echo => (Vec::new(), vec![echo_launch(directory.path())?]),
+            Kind::Echo | Kind::Sends => (Vec::new(), vec![bare_launch(kind, directory.path())?]),
         };
         let placed = |launch: Launch| match &options.servers_on {
             Some(processors) => launch.on(processors),
@@ -95,7 +103,7 @@ impl Cluster {
     }
 
     /// Starts all nodes and returns at once, but for r-nacos, whose nodes join a running first one,
-    /// and for echo, which chooses its port.
+    /// and for a bare one, which chooses its port.
     pub(crate) fn spawn_all(&mut self) -> anyhow::Result<()> {
         for (index, launch) in self.launches.iter().enumerate() {
             self.servers.push(Server::spawn(launch)?);
@@ -104,9 +112,9 @@ impl Cluster {
                 wait::until("r-nacos to listen", FORMATION, || Ok(read(address, PROBE_KEY).ok()))?;
             }
         }
-        if self.kind == Kind::Echo && self.addresses.is_empty() {
-            let log = &self.launches.first().context("one echo server")?.log;
-            let address = wait::until("the echo server's address", FORMATION, || {
+        if self.kind.is_bare() && self.addresses.is_empty() {
+            let log = &self.launches.first().context("one bare server")?.log;
+            let address = wait::until("the bare server's address", FORMATION, || {
                 let text = std::fs::read_to_string(log)?;
                 Ok(text.lines().next().and_then(|line| line.parse().ok()))
             })?;
@@ -117,7 +125,7 @@ impl Cluster {
 
     /// Waits until every node acknowledges a write.
     pub(crate) fn await_writes(&mut self) -> anyhow::Result<()> {
-        if self.kind == Kind::Echo {
+        if self.kind.is_bare() {
             return Ok(());
         }
         for index in 0..self.addresses.len() {
@@ -135,7 +143,7 @@ impl Cluster {
         match self.kind {
             Kind::Etcd => etcd::put_once(address, &data_id(key), content).is_ok(),
             Kind::Quorate | Kind::Rnacos => control::publish(address, &data_id(key), content),
-            Kind::Echo => true,
+            Kind::Echo | Kind::Sends => true,
         }
     }
 
@@ -233,12 +241,12 @@ fn read(address: SocketAddr, key: u64) -> anyhow::Result<Option<String>> {
     }
 }
 
-fn echo_launch(directory: &Path) -> anyhow::Result<Launch> {
+fn bare_launch(kind: Kind, directory: &Path) -> anyhow::Result<Launch> {
     Ok(Launch {
         program: std::env::current_exe()?.into(),
-        arguments: vec!["echo".into()],
+        arguments: vec![kind.name().into()],
         environment: Vec::new(),
-        log: directory.join("echo.log"),
+        log: directory.join("bare.log"),
     })
 }
 

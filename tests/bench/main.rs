@@ -2,9 +2,9 @@
 //!
 //! `cargo bench -p quorate-server --bench bench -- publish|get|rights|poll|grpc|naming|start|all` starts the servers,
 //! loads them by turns and prints medians over the rounds. The baselines are a bare hyper echo
-//! server (this program, started again as `echo`), etcd when it is installed and r-nacos when
-//! `RNACOS_BIN` names its binary. It judges nothing: floors are printed beside the ratios, and a
-//! missed one does not fail the run, for the machine may have been busy.
+//! server and a loop of sends (this program, started again as `echo` and `sends`), etcd when it is
+//! installed and r-nacos when `RNACOS_BIN` names its binary. It judges nothing: floors are printed beside
+//! the ratios, and a missed one does not fail the run, for the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the tables are what this program is for")]
 
 mod cluster;
@@ -29,6 +29,7 @@ mod publish;
 mod report;
 mod rights;
 mod rnacos;
+mod sends;
 mod snapshot;
 mod start;
 /// Where the rules look for it.
@@ -51,6 +52,9 @@ fn main() -> anyhow::Result<()> {
     };
     if scenario == Scenario::Echo {
         return echo::serve();
+    }
+    if scenario == Scenario::Sends {
+        return sends::serve();
     }
     let limit = process::raise_open_files()?;
     let mut options = options;

@@ -34,6 +34,9 @@ pub(crate) enum Scenario {
     /// Serves the echo baseline; the benchmark starts itself like this.
     #[value(hide = true)]
     Echo,
+    /// The same for the loop of sends.
+    #[value(hide = true)]
+    Sends,
 }
 
 /// Load against Quorate and its baselines, by turns, medians over the rounds.

@@ -108,8 +108,9 @@ struct FanOut {
 fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
     let mut results: Vec<(Kind, Vec<FanOut>)> = Vec::new();
     let mut clusters = Vec::new();
-    for kind in wanted(options).chain(options.wants(Kind::Echo).then_some(Kind::Echo)) {
-        match Cluster::form(kind, if kind == Kind::Echo { 1 } else { 3 }, options) {
+    let bare = [Kind::Echo, Kind::Sends].into_iter().filter(|kind| options.wants(*kind));
+    for kind in wanted(options).chain(bare) {
+        match Cluster::form(kind, if kind.is_bare() { 1 } else { 3 }, options) {
             Ok(cluster) => {
                 clusters.push(cluster);
                 results.push((kind, Vec::new()));

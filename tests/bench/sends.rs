@@ -1,0 +1,71 @@
+//! The least that answering held polls can cost: at a publish, one `send` of ready bytes for each, in a loop.
+//! No task is woken and no header is written. What a server takes beyond this is its own.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread;
+
+use anyhow::Context as _;
+use parking_lot::Mutex;
+
+/// As long as the answer to a poll of one key.
+const CHANGED: &[u8] = b"HTTP/1.1 200 OK\r\npragma: no-cache\r\nexpires: Thu, 01 Jan 1970 00:00:00 GMT\r\n\
+    cache-control: no-cache,no-store\r\ncontent-length: 33\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n\
+    shared-by-all%02DEFAULT_GROUP%01\n";
+const PUBLISHED: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ntrue";
+/// Each connection has a thread, which sleeps while its poll is held.
+const STACK_BYTES: usize = 64 * 1024;
+
+type Held = Mutex<Vec<Arc<TcpStream>>>;
+
+/// Serves until killed; the first line on standard output is the address.
+pub(crate) fn serve() -> anyhow::Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    // The standard library's queue is too short for thousands that connect at once.
+    rustix::net::listen(&listener, i32::MAX)?;
+    writeln!(std::io::stdout(), "{}", listener.local_addr()?)?;
+    let held = Arc::<Held>::default();
+    loop {
+        let (stream, _) = listener.accept()?;
+        stream.set_nodelay(true)?;
+        let held = Arc::clone(&held);
+        // A connection that breaks is the client's business.
+        let serve = move || drop(answer(&Arc::new(stream), &held));
+        thread::Builder::new().stack_size(STACK_BYTES).spawn(serve)?;
+    }
+}
+
+/// Holds the polls of one connection. Any other request is a publish.
+fn answer(stream: &Arc<TcpStream>, held: &Held) -> anyhow::Result<()> {
+    let mut requests = BufReader::with_capacity(1024, &**stream);
+    loop {
+        if next_request(&mut requests)?.contains("/listener") {
+            held.lock().push(Arc::clone(stream));
+            continue;
+        }
+        (&**stream).write_all(PUBLISHED)?;
+        for poll in std::mem::take(&mut *held.lock()) {
+            // The benchmark counts who got no answer.
+            drop((&*poll).write_all(CHANGED));
+        }
+    }
+}
+
+/// Reads one request, and gives its first line.
+fn next_request(requests: &mut BufReader<&TcpStream>) -> anyhow::Result<String> {
+    let mut lines = requests.lines();
+    let first = lines.next().context("the connection has ended")??;
+    let mut length = 0;
+    for line in lines {
+        let line = line?.to_ascii_lowercase();
+        if line.is_empty() {
+            break;
+        }
+        if let Some(bytes) = line.strip_prefix("content-length:") {
+            length = bytes.trim().parse()?;
+        }
+    }
+    std::io::copy(&mut requests.take(length), &mut std::io::sink())?;
+    Ok(first)
+}

@@ -219,6 +219,23 @@ async fn a_directory_of_another_cluster_does_not_just_serve() {
 }
 
 #[tokio::test]
+async fn issue_13_nobody_is_told_to_start_a_node_that_runs() {
+    let mut all = Cluster::start(3).await;
+    let taken = all.nodes()[1].peer();
+    all.node(1).kill();
+    all.node(2).kill();
+    // Another cluster uses its address now.
+    all.node(1).wipe();
+    all.node(1).set_flag("--peers", &taken);
+    all.node(1).start();
+    let advice = format!("with their own data directories: other nodes answer at {taken}");
+    wait_until("the advice in the status", READY, async || {
+        problems(&all, 0).await.contains(&advice).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn peers_of_another_cluster_are_told_and_former_members_are_not() {
     let mut all = Cluster::start(3).await;
     let leader = all.leader().await;

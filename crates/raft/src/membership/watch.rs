@@ -21,14 +21,22 @@ const UNPLACED: Duration = Duration::from_secs(60);
 /// Secrets are changed node by node.
 const STRANGE: Duration = Duration::from_secs(1);
 
-/// Why nobody leads, as far as one node can tell. `silent` do not answer it, of so many voters.
-fn leaderless(silent: &[String], voters: usize) -> Problem {
+/// Why nobody leads, as far as one node can tell. `silent` do not answer it, of so many voters; at the
+/// addresses `taken` among them other nodes do.
+fn leaderless(silent: &[String], taken: &[String], voters: usize) -> Problem {
     if voters - silent.len() <= voters / 2 {
         let what = format!(
             "no majority, and nothing can be written: of {voters} voters there is no answer from {}",
             listed(silent)
         );
-        return Problem::new(what, "start them, or mend the way to them");
+        if taken.is_empty() {
+            return Problem::new(what, "start them, or mend the way to them");
+        }
+        let taken = listed(taken);
+        return Problem::new(
+            what,
+            format!("start them with their own data directories: other nodes answer at {taken}"),
+        );
     }
     let what = format!("no leader, although a majority of the {voters} voters answers");
     Problem::new(what, "see the logs of the others, above all for full disks")
@@ -57,12 +65,16 @@ impl Inner {
         let leads = self.leads();
         let nobody_leads = !members.is_empty() && !has_leader && !leads;
         let problem = nobody_leads.then(|| {
-            let silent: Vec<_> = silent
-                .clone()
-                .filter(|(.., votes)| *votes)
-                .map(|(id, member, _)| self.peers.address_of(*id, &member.peer))
-                .collect();
-            leaderless(&silent, members.iter().filter(|(.., votes)| *votes).count())
+            let (mut addresses, mut taken) = (Vec::new(), Vec::new());
+            for (id, member, _) in silent.clone().filter(|(.., votes)| *votes) {
+                let address = self.peers.address_of(*id, &member.peer);
+                let heard = self.hearing.of(&address);
+                if heard.answers && heard.neighbour.is_some_and(|there| there.id != *id) {
+                    taken.push(address.clone());
+                }
+                addresses.push(address);
+            }
+            leaderless(&addresses, &taken, members.iter().filter(|(.., votes)| *votes).count())
         });
         self.problems.set(About::Leader, problem, LEADERLESS);
         let is_of_member = |about: &About| matches!(about, About::Silence(_) | About::Learner(_));
@@ -155,7 +167,7 @@ mod tests {
     #[test]
     fn a_lost_majority_names_who_is_missing() {
         let silent = ["b:1".to_owned(), "c:1".to_owned()];
-        let text = leaderless(&silent, 3).to_string();
+        let text = leaderless(&silent, &[], 3).to_string();
         assert!(text.contains("of 3 voters there is no answer from b:1 and c:1: start"), "{text}");
         for (silent, voters, has_majority) in [
             (&silent[..1], 3, true),
@@ -163,7 +175,7 @@ mod tests {
             (&silent, 4, false),
             (&silent, 5, true),
         ] {
-            let what = leaderless(silent, voters).what;
+            let what = leaderless(silent, &[], voters).what;
             assert_eq!(what.starts_with("no leader, although"), has_majority, "{what}");
         }
     }

@@ -1,5 +1,6 @@
 //! What must not grow with the number of configurations: how long the store is locked for a write and
-//! for the history's upkeep, and what a start reads of the newest snapshot.
+//! for the history's upkeep, what a start reads of the newest snapshot, and how long apply waits while sled
+//! is rebuilt.
 //!
 //! `cargo bench -p quorate-core --bench growth` prints a row for each, with 100 000 and with a million
 //! configurations, beside what it costs to look at everything.
@@ -9,10 +10,12 @@
 mod sample;
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::{Command, Proposal, ProposalId, TrimHistory};
-use quorate_core::store::{Store, dump};
+use quorate_core::store::disk::{Batch, Disk, DiskOptions};
+use quorate_core::store::{State, Store, dump};
 use quorate_core::time::{LogTime, Revision, Stamp};
 use tokio::time::Instant;
 
@@ -37,6 +40,8 @@ fn main() -> Result<()> {
             locked(&store, configs, bytes)?;
         }
         start(&store)?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        runtime.block_on(rebuilding(&Arc::new(store), configs))?;
     }
     Ok(())
 }
@@ -112,5 +117,36 @@ fn start(store: &Store) -> Result<()> {
     let head = median(|_| Ok(time(|| drop(dump::head(&path)))))?;
     let whole = time(|| drop(dump::verify(&path, |_| Ok(()))));
     println!("  head of a snapshot of {bytes} bytes: {head:?}; all of it: {whole:?}");
+    Ok(())
+}
+
+/// The longest publish while sled is written anew, at some thousand a second.
+async fn rebuilding(store: &Arc<Store>, configs: u64) -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let disk = Disk::open(&home.path().join("sled"), &DiskOptions::default(), &State::default())?;
+    let (begun, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut pace = tokio::time::interval(Duration::from_micros(250));
+    disk.rebuild(store).await;
+    while disk.written().is_none() && !disk.is_suspended() {
+        pace.tick().await;
+        let revision = store.revision().0 + 1;
+        let proposal = sample::publish(revision, revision * 7919 % configs, 100)?;
+        let asked = Instant::now();
+        let batch = {
+            let mut apply = store.apply();
+            let mut changes = apply.proposal(Revision(revision), &proposal).changes;
+            apply.mark(1, revision, Revision(revision));
+            changes.extend(apply.origin_changes());
+            Batch { changes, header: apply.header_record() }
+        };
+        disk.submit(batch).await;
+        longest = longest.max(asked.elapsed());
+    }
+    disk.sync().await?;
+    println!(
+        "  longest apply while sled is rebuilt: {longest:?}; all of it: {:?}",
+        begun.elapsed()
+    );
+    disk.close().await;
     Ok(())
 }

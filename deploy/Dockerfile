@@ -1,9 +1,9 @@
-# From local files only: deploy/build-image.sh lays out stage/ and builds this with it as context.
+# Built by deploy/build-image.sh, which prepares stage/ as the build context. No base image is pulled.
 FROM scratch
 
-# The binary, and what it needs to run and to resolve names; nothing else, not even a shell.
+# The binary, its libraries and the name resolution settings. The image has no shell.
 COPY image/ /
-# Owned by the user below; a fresh named volume takes its owner from here.
+# A new named volume inherits its owner from this directory.
 COPY --chown=65532:65532 data/ /data/
 
 USER 65532:65532
@@ -14,5 +14,5 @@ EXPOSE 8848 9848 7848
 HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 CMD ["/quorate", "health"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/quorate"]
-# A container's own loopback reaches nobody. http_listen wins over it, wherever that is set.
+# Listen on all interfaces so that published ports work. An explicit http_listen takes precedence.
 CMD ["serve", "--listen-all"]

@@ -1,14 +1,13 @@
-# Three nodes on one machine: deploy/build-image.sh, then here `docker compose up`.
+# A three-node cluster on one host. Run deploy/build-image.sh, then `docker compose up` in this directory.
 #
-# Each node keeps its data in a volume of its own and can be stopped, killed and started in any
-# order. Clients on this machine find them at 127.0.0.1, ports 8848, 8858 and 8868 (gRPC: 1000
-# above); the peer port stays inside. The first administrator is nacos, with the password in
-# deploy/first-password.
+# Each node has its own volume, and the nodes can be stopped and started in any order. Clients connect
+# to 127.0.0.1 on ports 8848, 8858 and 8868 (gRPC: 9848, 9858 and 9868). The peer port is not published.
+# Sign in as nacos with the password in deploy/first-password. See docs/deployment/docker.md.
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate:local}
   restart: unless-stopped
-  # SIGTERM hands leadership over, answers held polls and flushes, within 10 s.
+  # On SIGTERM, a node transfers leadership, completes long polls and flushes its data within 10 s.
   stop_grace_period: 15s
   read_only: true
   cap_drop: [ALL]

@@ -1,9 +1,9 @@
-"""Whether a rendering of the chart says what the plain manifests say.
+"""Checks that the rendered chart is equivalent to the plain manifests.
 
     compare.py RENDERED PLAIN...
 
-Names each field that differs; exit code 1 when one does. Passed over is only what a chart adds by
-its nature: labels that name the chart, and the checksum that restarts pods for new settings.
+Prints every field that differs, and exits with 1 if there is any. Ignores only the labels that
+identify the chart and the settings checksum annotation.
 """
 
 import sys
@@ -15,7 +15,7 @@ CHECKSUM = "checksum/settings"
 
 
 def without_chart(value):
-    """The value without labels of the chart, and without annotations left empty by that."""
+    """Returns the value without the chart's labels and checksum annotation."""
     if isinstance(value, list):
         return [without_chart(item) for item in value]
     if not isinstance(value, dict):
@@ -32,20 +32,20 @@ def without_chart(value):
 
 
 def read(paths):
-    """All resources of the files, by kind and name."""
+    """Returns the resources in the files, keyed by kind and name."""
     found = {}
     for path in paths:
         with open(path, encoding="utf-8") as file:
             for resource in filter(None, yaml.safe_load_all(file)):
                 name = f"{resource['kind']}/{resource['metadata']['name']}"
                 if name in found:
-                    sys.exit(f"{path}: {name} stands twice")
+                    sys.exit(f"{path}: {name} is defined twice")
                 found[name] = without_chart(resource)
     return found
 
 
 def differences(where, one, other):
-    """Yields each place where two values differ, with both."""
+    """Yields a description of every field in which the two values differ."""
     if isinstance(one, dict) and isinstance(other, dict):
         for key in sorted(one.keys() | other.keys()):
             yield from differences(f"{where}.{key}", one.get(key), other.get(key))

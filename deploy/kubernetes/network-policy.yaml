@@ -1,5 +1,5 @@
-# Optional: only the nodes reach each other's peer port; the client ports stay open to all. Needs a network
-# that enforces policies.
+# Optional. Restricts the peer port to Quorate pods and leaves the client ports open.
+# Requires a network plugin that enforces NetworkPolicy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

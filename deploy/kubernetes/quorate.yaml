@@ -1,14 +1,15 @@
-# Three nodes for the namespace you apply this to; docs/kubernetes.md explains each choice.
+# A three-node Quorate cluster. See docs/deployment/kubernetes.md.
 #
-# The nodes share a secret, and the first administrator, nacos, has a password. Make both first, once:
+# Before you apply this file, create a Secret with the cluster secret and the password of the first
+# administrator, nacos:
 #
 #   kubectl create secret generic quorate-cluster \
 #     --from-literal=cluster-secret="$(head -c 32 /dev/urandom | od -An -tx1 | tr -d ' \n')" \
 #     --from-literal=first-password="$(head -c 12 /dev/urandom | od -An -tx1 | tr -d ' \n')"
 #   kubectl apply -f quorate.yaml
 #
-# The image is the one of deploy/build-image.sh: bring it to every machine of the cluster, or push
-# it where they pull from, and write its name below.
+# Build the image with deploy/build-image.sh. Push it to your registry or load it onto every
+# Kubernetes node, and set its name in the StatefulSet below.
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -19,13 +20,13 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/component: server
 data:
-  # Any setting of deploy/quorate.toml that the StatefulSet's environment does not give. Nodes read
-  # it when they start: restart.sh --all
+  # Any setting from deploy/quorate.toml that the StatefulSet does not set in its environment.
+  # Run restart.sh --all to apply a change.
   quorate.toml: |
     log_format = "json"
 ---
-# The name of each node, ready or not: they must find each other before any of them is ready.
-# Clients that list the nodes one by one use these names, too.
+# Headless Service that gives each pod a DNS name. It includes unready pods, because the nodes must
+# reach each other to become ready. Clients with a server list also use these names.
 apiVersion: v1
 kind: Service
 metadata:
@@ -43,7 +44,7 @@ spec:
     - {name: http, port: 8848, targetPort: http}
     - {name: grpc, port: 9848, targetPort: grpc}
 ---
-# Any ready node.
+# Client Service. Routes to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -57,7 +58,7 @@ spec:
   selector: *labels
   ports:
     - {name: http, port: 8848, targetPort: http}
-    # Clients look for it at the HTTP port + 1000.
+    # Nacos clients expect gRPC at the HTTP port + 1000.
     - {name: grpc, port: 9848, targetPort: grpc}
 ---
 apiVersion: policy/v1
@@ -69,7 +70,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/component: server
 spec:
-  # Of three and of five: always a majority.
+  # One unavailable pod always leaves a quorum.
   maxUnavailable: 1
   selector:
     matchLabels: *labels
@@ -83,20 +84,20 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/component: server
 spec:
-  # Never below three: fewer have no majority, and whenScaled below deletes their volumes. Before
-  # fewer than there are, remove the members (docs/kubernetes.md, "Scaling down").
+  # Never scale below three: scaling down deletes volumes (see whenScaled). Remove members from the
+  # cluster before you lower this value (docs/deployment/kubernetes.md, "Scale down").
   replicas: 3
   serviceName: quorate-peers
-  # Founding needs all three at once, and so does a start after all of them were gone.
+  # Bootstrap and recovery from a full outage require the pods to start together.
   podManagementPolicy: Parallel
-  # restart.sh replaces pods. Kubernetes would do so while another one is missing, and take the majority.
+  # Use restart.sh to replace pods. A built-in rolling update could take down a second pod and lose quorum.
   updateStrategy:
     type: OnDelete
-  # As long as names may be cached: the others have found a new address before the next pod goes.
+  # Lets cached DNS records expire, so that peers find a new pod before the next one is replaced.
   minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
-    # A removed node's id is refused for ever: scaled up again, the pod has to start empty.
+    # The ID of a removed node can never rejoin, so a later scale-up needs an empty volume.
     whenScaled: Delete
   selector:
     matchLabels: *labels
@@ -105,9 +106,9 @@ spec:
       labels: *labels
     spec:
       automountServiceAccountToken: false
-      # Variables of services would begin with QUORATE_, as the settings do.
+      # Service link variables would start with QUORATE_ and collide with the settings.
       enableServiceLinks: false
-      # preStop takes at most a few seconds, SIGTERM at most 10.
+      # Covers the preStop hook (a few seconds) and the shutdown (up to 10 s).
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -155,19 +156,19 @@ spec:
               value: 0.0.0.0:9848
             - name: QUORATE_PEER_LISTEN
               value: 0.0.0.0:7848
-            # The name stays when the address changes; it is resolved at each connect.
+            # The DNS name is stable when the pod's IP changes. Peers resolve it for every new connection.
             - name: QUORATE_ADVERTISE
               value: $(POD_NAME).quorate-peers:7848
             - name: QUORATE_ADVERTISE_HTTP
               value: $(POD_NAME).quorate-peers.$(POD_NAMESPACE).svc:8848
             - name: QUORATE_ADVERTISE_GRPC
               value: $(POD_NAME).quorate-peers.$(POD_NAMESPACE).svc:9848
-            # The founders, whatever the number of replicas: whoever is not among them joins.
+            # The three bootstrap nodes, regardless of the replica count. Additional pods join the cluster.
             - name: QUORATE_PEERS
               value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848
             - name: QUORATE_JOIN_ONLY
               value: unlisted
-            # A founder that comes back with an empty volume takes its old self's place.
+            # A pod that restarts with an empty volume replaces its previous member automatically.
             - name: QUORATE_AUTO_REPLACE
               value: "true"
             - name: QUORATE_CLUSTER_SECRET_FILE
@@ -180,20 +181,20 @@ spec:
             - {name: http, containerPort: 8848}
             - {name: grpc, containerPort: 9848}
             - {name: peer, containerPort: 7848}
-          # Opening a large directory takes its time; nothing else is judged until it is open.
+          # Allows up to 10 minutes to open a large data directory.
           startupProbe:
             httpGet: {path: /v1/console/health/liveness, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # The process answers. A lost majority does not fail it: a restart would not bring it back.
+          # Checks only that the process responds. A restart would not fix a loss of quorum.
           livenessProbe:
             httpGet: {path: /v1/console/health/liveness, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Knows a leader and is close to it. Three misses are longer than an election takes, so
-          # that a change of leader does not empty the service.
+          # Ready means that the node has a leader and has caught up. Three failures take longer than
+          # an election, so a leader change does not remove all endpoints.
           readinessProbe:
             httpGet: {path: /v1/console/health/readiness, port: http}
             periodSeconds: 5
@@ -202,9 +203,9 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Does nothing where the node does not lead. SIGTERM does it again.
+                # Does nothing on a follower. SIGTERM retries the transfer.
                 command: [/quorate, cluster, transfer-leader, --from-self]
-          # No limit of processor time: a throttled leader misses its heartbeats.
+          # No CPU limit, because a throttled leader misses heartbeats.
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 2Gi}
@@ -228,8 +229,8 @@ spec:
             defaultMode: 0440
             items:
               - {key: cluster-secret, path: cluster-secret}
-        # Without first-password quorate user add makes the first administrator. The other one is there while
-        # the cluster's secret is being changed.
+        # If first-password is absent, create the administrator with `quorate user add`.
+        # other-cluster-secret is present only during a secret rotation.
         - name: optional-secrets
           secret:
             secretName: quorate-cluster

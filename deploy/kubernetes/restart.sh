@@ -8,7 +8,7 @@
 # that takes, and can be broken off and run again.
 #
 # Pods are evicted, not deleted: the PodDisruptionBudget refuses it while another one is missing.
-# Kubernetes itself would not ask (docs/kubernetes.md, "Stopping, restarting, upgrading").
+# Kubernetes itself would not ask (docs/deployment/kubernetes.md, "Upgrade or restart").
 #
 # KUBECTL   the command, with its flags; default: kubectl
 set -euo pipefail

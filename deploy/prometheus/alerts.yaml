@@ -6,7 +6,7 @@
 #       static_configs: [{targets: ["node-1:8848", "node-2:8848", "node-3:8848"]}]
 #   rule_files: [alerts.yaml]
 #
-# What each metric tells is in docs/metrics.md, what to do in docs/operations.md.
+# See docs/metrics.md for the metrics and docs/operations/troubleshooting.md for remedies.
 groups:
   - name: quorate
     rules:

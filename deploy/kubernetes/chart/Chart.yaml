@@ -1,8 +1,8 @@
 apiVersion: v2
 name: quorate
-description: Configuration server of three nodes that agree on every write
+description: Nacos-compatible configuration and service discovery server
 type: application
 version: 0.2.0
 appVersion: 0.2.0
-# Deletes a volume claim when its pod is scaled away (persistentVolumeClaimRetentionPolicy).
+# Required for persistentVolumeClaimRetentionPolicy, which deletes volume claims on scale-down.
 kubeVersion: ">=1.27.0-0"

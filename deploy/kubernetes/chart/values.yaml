@@ -1,54 +1,52 @@
-# Values of the chart, each with its default; docs/kubernetes.md says how to use them.
+# Default values. See docs/deployment/kubernetes.md.
 
 image:
-  # What deploy/build-image.sh makes. No registry is assumed: bring it to every machine of the
-  # cluster, or push it where they pull from and write that name.
+  # The image built by deploy/build-image.sh. Push it to your registry and set its name here, or
+  # load it onto every Kubernetes node.
   name: quorate
   tag: local
   pullPolicy: IfNotPresent
-  # Names of secrets with which to pull: [{name: ...}]
+  # Image pull secrets, as [{name: ...}].
   pullSecrets: []
 
-# 3, 5 or 7. The first three found the cluster, the others join by themselves. To fewer: the chart
-# removes the members first (scaleDown).
+# Number of nodes: 3, 5 or 7. The first three bootstrap the cluster, and the others join automatically.
+# When you lower the number, the chart removes the members first (see scaleDown).
 replicas: 3
 
-# The secret that all nodes share, at least 16 bytes. One of the two is required; there is no
-# default, and none is made up, because a render without the cluster would make up another.
+# The secret shared by all nodes, at least 16 bytes. Set either existingSecret or value. The chart
+# does not generate a secret, because every offline render would produce a different one.
 clusterSecret:
-  # Name of a Secret with the key cluster-secret, and first-password.
+  # Name of an existing Secret with the key cluster-secret and, optionally, first-password.
   existingSecret: ""
-  # Or the secret itself; the chart makes the Secret, and the value is kept in the release.
+  # The secret itself. The chart creates the Secret, and Helm stores the value in the release.
   value: ""
-  # A second one that the nodes take, too, while the secret is being changed. In a Secret of your own: the
-  # key other-cluster-secret.
+  # A second secret that the nodes accept during a rotation. With existingSecret, use the key
+  # other-cluster-secret instead.
   other: ""
-  # Beside it, the password of the first administrator, nacos. In a Secret of your own: the key
-  # first-password.
+  # Password of the first administrator, nacos. With existingSecret, use the key first-password instead.
   firstPassword: ""
 
-# Settings of deploy/quorate.toml, under their names there. Those that the chart gives as
-# environment (addresses, peers, data_dir ...) are refused. deploy/kubernetes/restart.sh brings a change
-# to the pods, one by one.
+# Server settings, named as in deploy/quorate.toml. Settings that the chart manages (addresses, peers,
+# data_dir and secret files) are rejected. Run deploy/kubernetes/restart.sh to apply a change.
 settings:
   log_format: json
 
-# What the three ports listen on: [::] where the cluster has IPv6.
+# Listen address of the HTTP, gRPC and peer ports. Use "[::]" for IPv6.
 listenHost: 0.0.0.0
 
 storage:
-  # Two snapshots, the log between and behind them (snapshot_every_bytes, raft_log_keep_bytes) and a
-  # second copy of the data have to fit: at least 6 times the data and 512 MiB.
+  # Volume size per node: at least six times the data, and at least 512 MiB.
+  # See docs/deployment/sizing.md.
   size: 10Gi
-  # Empty: the cluster's default class.
+  # Storage class. Leave it empty to use the default class.
   className: ""
 
 resources:
-  # No limit of processor time: a throttled leader misses its heartbeats.
+  # No CPU limit, because a throttled leader misses heartbeats.
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# Of clients; the nodes find each other by a headless service of their own.
+# The client Service. Peer traffic uses a separate headless Service.
 service:
   # ClusterIP, NodePort or LoadBalancer.
   type: ClusterIP
@@ -58,14 +56,15 @@ podDisruptionBudget:
   enabled: true
 
 networkPolicy:
-  # Only the nodes reach the peer port. Needs a network that enforces it.
+  # Restricts the peer port to Quorate pods. Requires a network plugin that enforces NetworkPolicy.
   enabled: false
 
 scaleDown:
-  # When a Job removes members before an upgrade scales their pods away. auto: when the cluster at
-  # hand shows more replicas than asked for; always: before each upgrade and rollback, for
-  # whoever renders the chart without a cluster at hand (it does nothing where there is nobody to
-  # remove); never: by hand, before the upgrade.
+  # When to run the Job that removes members before a scale-down:
+  #   auto:   when the running StatefulSet has more replicas than requested.
+  #   always: before every upgrade and rollback, for tools that render the chart offline. The Job
+  #           does nothing if there are no members to remove.
+  #   never:  you remove the members manually before the upgrade.
   job: auto
 
 podAnnotations: {}

@@ -1,15 +1,15 @@
-{{/* Name of every object: the release's, with the chart's in it. At most 40 characters, so that
-what is added to it (-peers, -scale-down, an ordinal) fits into a DNS label. */}}
+{{/* Base name of all objects: the release name, plus the chart name if the release name lacks it.
+Limited to 40 characters so that suffixes (-peers, -scale-down, an ordinal) fit in a DNS label. */}}
 {{- define "quorate.name" -}}
 {{- $chart := default .Chart.Name .Values.nameOverride -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
 {{- if gt (len $name) 40 -}}
-{{- fail (printf "%q is longer than 40 characters: take a shorter release name" $name) -}}
+{{- fail (printf "%q is longer than 40 characters: use a shorter release name" $name) -}}
 {{- end -}}
 {{- $name -}}
 {{- end -}}
 
-{{/* What selectors select by: never changed, a StatefulSet's cannot be. */}}
+{{/* Selector labels. Do not change them: a StatefulSet's selector is immutable. */}}
 {{- define "quorate.selector" -}}
 app.kubernetes.io/name: quorate
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -30,17 +30,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- define "quorate.secretName" -}}
 {{- $secret := .Values.clusterSecret -}}
 {{- if and $secret.existingSecret $secret.value -}}
-{{- fail "clusterSecret: give existingSecret or value, not both" -}}
+{{- fail "clusterSecret: set existingSecret or value, not both" -}}
 {{- else if $secret.existingSecret -}}
 {{- $secret.existingSecret -}}
 {{- else if $secret.value -}}
 {{- printf "%s-cluster" (include "quorate.name" .) -}}
 {{- else -}}
-{{- fail "clusterSecret: required, existingSecret (a Secret with the key cluster-secret) or value (16 bytes or more); there is no default" -}}
+{{- fail "clusterSecret: required; set existingSecret (a Secret with the key cluster-secret) or value (at least 16 bytes)" -}}
 {{- end -}}
 {{- end -}}
 
-{{/* The three founders, whatever the number of replicas. */}}
+{{/* Peer addresses of the three bootstrap nodes, regardless of the replica count. */}}
 {{- define "quorate.founders" -}}
 {{- $name := include "quorate.name" . -}}
 {{- range $ordinal := until 3 -}}
@@ -49,7 +49,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{/* quorate.toml. Numbers come as floating point, whatever was written. */}}
+{{/* Renders quorate.toml. Helm parses numbers as floats, so they are converted back to integers. */}}
 {{- define "quorate.settings" -}}
 {{- range $key, $value := .Values.settings -}}
 {{- if kindIs "string" $value }}
@@ -62,7 +62,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end }}
 {{ end -}}
 
-{{/* What every pod of this chart may and may not do. */}}
+{{/* Security context shared by all pods of the chart. */}}
 {{- define "quorate.podSecurity" -}}
 runAsNonRoot: true
 runAsUser: 65532

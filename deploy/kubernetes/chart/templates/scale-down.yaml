@@ -1,5 +1,5 @@
-{{- /* Members leave before their pods do: otherwise each would count as a lost voter. Bounded by
-what runs, or by the most that the schema allows. */ -}}
+{{- /* Removes members before their pods are deleted, so that they do not remain as unreachable voters.
+Starts from the current replica count, or from the schema's maximum if scaleDown.job is "always". */ -}}
 {{- $name := include "quorate.name" . -}}
 {{- $most := 7 -}}
 {{- $now := 0 -}}
@@ -28,7 +28,7 @@ spec:
   template:
     metadata:
       labels:
-        # Another component than the servers', which the services select.
+        # A separate component label keeps this pod out of the Services.
         app.kubernetes.io/name: quorate
         app.kubernetes.io/instance: {{ .Release.Name }}
         app.kubernetes.io/component: scale-down
@@ -54,7 +54,7 @@ spec:
         - name: remove
           image: {{ include "quorate.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          # Highest first; who is no member is passed over.
+          # Highest ordinal first. --if-present skips addresses that are not members.
           args:
             - cluster
             - --server=http://{{ $name }}:8848

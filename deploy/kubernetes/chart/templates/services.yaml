@@ -1,4 +1,5 @@
-# The name of each node, ready or not: they must find each other before any of them is ready.
+# Headless Service that gives each pod a DNS name. It includes unready pods, because the nodes must
+# reach each other to become ready. Clients with a server list also use these names.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +16,7 @@ spec:
     - {name: http, port: 8848, targetPort: http}
     - {name: grpc, port: 9848, targetPort: grpc}
 ---
-# Any ready node.
+# Client Service. Routes to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,5 +33,5 @@ spec:
     {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - {name: http, port: 8848, targetPort: http}
-    # Clients look for it at the HTTP port + 1000.
+    # Nacos clients expect gRPC at the HTTP port + 1000.
     - {name: grpc, port: 9848, targetPort: grpc}

@@ -8,16 +8,16 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers
-  # Founding needs all three at once, and so does a start after all of them were gone.
+  # Bootstrap and recovery from a full outage require the pods to start together.
   podManagementPolicy: Parallel
-  # restart.sh replaces pods. Kubernetes would do so while another one is missing, and take the majority.
+  # Use restart.sh to replace pods. A built-in rolling update could take down a second pod and lose quorum.
   updateStrategy:
     type: OnDelete
-  # As long as names may be cached: the others have found a new address before the next pod goes.
+  # Lets cached DNS records expire, so that peers find a new pod before the next one is replaced.
   minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
-    # A removed node's id is refused for ever: scaled up again, the pod has to start empty.
+    # The ID of a removed node can never rejoin, so a later scale-up needs an empty volume.
     whenScaled: Delete
   selector:
     matchLabels:
@@ -27,16 +27,16 @@ spec:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
       annotations:
-        # Nodes read their settings when they start: another value, another pod.
+        # Nodes read settings only at startup. The checksum marks pods as outdated when settings change.
         checksum/settings: {{ include "quorate.settings" . | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       automountServiceAccountToken: false
-      # Variables of services would begin with QUORATE_, as the settings do.
+      # Service link variables would start with QUORATE_ and collide with the settings.
       enableServiceLinks: false
-      # preStop takes at most a few seconds, SIGTERM at most 10.
+      # Covers the preStop hook (a few seconds) and the shutdown (up to 10 s).
       terminationGracePeriodSeconds: 30
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
@@ -95,19 +95,19 @@ spec:
               value: {{ printf "%s:9848" .Values.listenHost | quote }}
             - name: QUORATE_PEER_LISTEN
               value: {{ printf "%s:7848" .Values.listenHost | quote }}
-            # The name stays when the address changes; it is resolved at each connect.
+            # The DNS name is stable when the pod's IP changes. Peers resolve it for every new connection.
             - name: QUORATE_ADVERTISE
               value: $(POD_NAME).{{ $name }}-peers:7848
             - name: QUORATE_ADVERTISE_HTTP
               value: $(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:8848
             - name: QUORATE_ADVERTISE_GRPC
               value: $(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:9848
-            # The founders, whatever the number of replicas: whoever is not among them joins.
+            # The three bootstrap nodes, regardless of the replica count. Additional pods join the cluster.
             - name: QUORATE_PEERS
               value: {{ include "quorate.founders" . }}
             - name: QUORATE_JOIN_ONLY
               value: unlisted
-            # A founder that comes back with an empty volume takes its old self's place.
+            # A pod that restarts with an empty volume replaces its previous member automatically.
             - name: QUORATE_AUTO_REPLACE
               value: "true"
             - name: QUORATE_CLUSTER_SECRET_FILE
@@ -120,20 +120,20 @@ spec:
             - {name: http, containerPort: 8848}
             - {name: grpc, containerPort: 9848}
             - {name: peer, containerPort: 7848}
-          # Opening a large directory takes its time; nothing else is judged until it is open.
+          # Allows up to 10 minutes to open a large data directory.
           startupProbe:
             httpGet: {path: /v1/console/health/liveness, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # The process answers. A lost majority does not fail it: a restart would not bring it back.
+          # Checks only that the process responds. A restart would not fix a loss of quorum.
           livenessProbe:
             httpGet: {path: /v1/console/health/liveness, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Knows a leader and is close to it. Three misses are longer than an election takes, so
-          # that a change of leader does not empty the service.
+          # Ready means that the node has a leader and has caught up. Three failures take longer than
+          # an election, so a leader change does not remove all endpoints.
           readinessProbe:
             httpGet: {path: /v1/console/health/readiness, port: http}
             periodSeconds: 5
@@ -142,7 +142,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Does nothing where the node does not lead. SIGTERM does it again.
+                # Does nothing on a follower. SIGTERM retries the transfer.
                 command: [/quorate, cluster, transfer-leader, --from-self]
           {{- with .Values.resources }}
           resources:
@@ -160,8 +160,8 @@ spec:
           configMap:
             name: {{ $name }}
         - {{- include "quorate.secretVolume" . | nindent 10 }}
-        # Without first-password quorate user add makes the first administrator. The other one is there while
-        # the cluster's secret is being changed.
+        # If first-password is absent, create the administrator with `quorate user add`.
+        # other-cluster-secret is present only during a secret rotation.
         - name: optional-secrets
           secret:
             secretName: {{ include "quorate.secretName" . }}

@@ -1,4 +1,4 @@
-"""Clients of the service, and what they were promised. A write is repeated only as docs/operations.md
+"""Clients of the service, and what they were promised. A write is repeated only as docs/guarantees.md
 allows: at once when nothing was sent or nothing was written, after a read when its outcome is
 unknown."""
 

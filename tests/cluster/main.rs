@@ -50,6 +50,7 @@ mod services;
 mod settings;
 mod targets;
 mod tls;
+mod tls_files;
 mod tools;
 mod traces;
 mod typed;

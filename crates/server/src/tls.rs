@@ -3,7 +3,11 @@
 
 pub(crate) mod expiry;
 pub(crate) mod files;
+mod key_type;
 pub(crate) mod peers;
+mod pem;
+mod rejection;
+mod verifier;
 
 use std::io;
 use std::net::IpAddr;
@@ -15,6 +19,8 @@ use tokio::net::TcpStream;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+
+pub(crate) use self::rejection::explain_handshake_error;
 
 use self::expiry::Expiry;
 use self::files::{Content, Fault, Files};

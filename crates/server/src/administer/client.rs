@@ -402,14 +402,9 @@ impl Remote {
                 let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
                 let name = name.map_err(|error| error.to_string())?;
                 let stream = trust.connect(name, stream).await.map_err(|error| {
-                    let of_tls = error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>());
-                    let todo = match of_tls {
-                        Some(rustls::Error::InvalidMessage(_)) | None => "if it speaks no TLS, write http://",
-                        Some(_) => {
-                            "name who vouches for its certificate with --ca-file, and the server as that does"
-                        }
-                    };
-                    format!("{error}: {todo}")
+                    crate::tls::explain_handshake_error(&error).unwrap_or_else(|| {
+                        format!("{error}: if the server does not use TLS, use http://")
+                    })
                 })?;
                 Line::new(address.to_owned(), stream).await
             }

@@ -1,16 +1,19 @@
-//! Certificates and keys as administrators save them.
+//! Loading of certificate, key and CA files, and the TLS configurations built from them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::config::file::decoded;
 use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoClientAuth, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::server::{NoClientAuth, ParsedCertificate};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use super::key_type::UnsupportedKey;
+use super::pem::{self, PemError};
+use super::rejection::{CertificateRejection, names_issuer, parse};
+use super::verifier::{ClientVerifier, ServerVerifier};
 
 /// What is wrong, and the setting that names the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,8 +22,6 @@ pub(crate) struct Fault {
     pub(crate) reason: String,
 }
 
-const NO_TEXT: &str = " is not in PEM form: `openssl x509 -inform der -in FILE` or `openssl pkcs12 -nodes -in FILE` \
-                       makes it of other forms";
 const ISSUER_CA: &str = "issuer_ca_file";
 
 /// The settings that name the files of one kind of port.
@@ -72,11 +73,7 @@ pub(crate) struct Content {
 fn read(setting: &'static str, path: &Path) -> Result<PemFile, Fault> {
     let name = path.display().to_string();
     match std::fs::read(path) {
-        // PowerShell saves what programs print as UTF-16.
-        Ok(bytes) => match decoded(bytes) {
-            Ok(text) => Ok((name, text.into_bytes())),
-            Err(_) => Err(Fault { setting, reason: format!("{name}{NO_TEXT}") }),
-        },
+        Ok(bytes) => Ok((name, bytes)),
         Err(error) => Err(Fault { setting, reason: format!("{name}: {error}") }),
     }
 }
@@ -98,40 +95,42 @@ impl Files {
     }
 }
 
-fn certificates(
+/// Returns the certificates of a CA file, of which at least one is usable.
+fn ca_certificates(
     setting: &'static str,
-    name: &str,
-    bytes: &[u8],
+    (name, bytes): &PemFile,
 ) -> Result<Vec<CertificateDer<'static>>, Fault> {
     let fault = |reason| Fault { setting, reason };
-    let read = CertificateDer::pem_slice_iter(bytes).collect::<Result<Vec<_>, _>>();
-    let read = read.map_err(|error| fault(format!("{name} is damaged: {error}")))?;
-    if read.is_empty() {
-        return Err(fault(format!("{name} has no -----BEGIN CERTIFICATE-----")));
+    let found = pem::certificates(bytes).map_err(|error| fault(format!("{name} {error}")))?;
+    let (usable, _) = RootCertStore::empty().add_parsable_certificates(found.iter().cloned());
+    if usable == 0 {
+        return Err(fault(format!("{name} contains no well-formed X.509 certificate")));
     }
-    Ok(read)
+    Ok(found)
 }
 
-/// Reads certificates of authorities that vouch for issuers of tokens. Blocking.
+/// Reads a file of CA certificates for verifying servers. Blocking.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// The file is unreadable or contains no usable certificate.
 pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Fault> {
-    let (name, bytes) = read(ISSUER_CA, path)?;
-    certificates(ISSUER_CA, &name, &bytes)
+    ca_certificates(ISSUER_CA, &read(ISSUER_CA, path)?)
 }
 
-/// What a client checks servers with: by those whom browsers trust, and these.
+/// Builds a client configuration that trusts `authorities`, the system trust store and the bundled Mozilla
+/// roots. The first call reads the system trust store and blocks.
+///
+/// Use [`super::explain_handshake_error`] to report a connection that fails.
 ///
 /// # Errors
-/// What does not fit.
+/// The TLS library rejects the configuration.
 pub(crate) fn trust(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    roots.add_parsable_certificates(authorities.iter().cloned());
+    let verifier = ServerVerifier::new(authorities).map_err(|error| error.to_string())?;
     let config = ClientConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
+    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(config.with_no_client_auth())
 }
 
 /// The same client, which shows a certificate when it is asked for one. Blocking.
@@ -156,35 +155,91 @@ pub(crate) fn showing(
     Ok(client)
 }
 
+/// Orders a chain so that the leaf is first and each certificate is followed by its issuer. Unrelated
+/// certificates go last.
+fn ordered(mut rest: Vec<CertificateDer<'static>>, leaf: usize) -> Vec<CertificateDer<'static>> {
+    let mut chain = Vec::new();
+    let mut next = Some(leaf);
+    while let Some(at) = next {
+        let certificate = rest.remove(at);
+        next = parse(&certificate).and_then(|issued| {
+            rest.iter().position(|it| parse(it).is_some_and(|it| names_issuer(&issued, &it)))
+        });
+        chain.push(certificate);
+    }
+    chain.append(&mut rest);
+    chain
+}
+
 impl Content {
-    /// The certificate with its issuers, and its key.
+    /// Returns the certificate chain, leaf first, and its private key.
     ///
     /// # Errors
-    /// What does not fit.
+    /// A file is unusable, or the key matches no certificate.
     pub(crate) fn pair(&self) -> Result<CertifiedKey, Fault> {
-        let Self { names, certificate: (name, certificate), key: (key_name, key), .. } = self;
-        let mut chain = certificates(names.certificate, name, certificate)?;
-        let fault = |reason| Fault { setting: names.key, reason };
-        let text = String::from_utf8_lossy(key);
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
-            fault(if text.contains("ENCRYPTED") {
-                format!("{key_name} has a passphrase: `openssl pkey` saves the key without it")
-            } else {
-                format!("{key_name} has no private key in text form: {error}")
-            })
-        })?;
-        let key = default_provider().key_provider.load_private_key(key);
-        let key = key.map_err(|error| fault(format!("{key_name}: {error}")))?;
-        // Some save the issuer's certificate first.
-        let is_own = |certificate: &CertificateDer<'static>| {
-            let pair = CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key));
-            pair.keys_match().is_ok()
+        let chain = self.chain()?;
+        let key = self.signing_key()?;
+        let matches_key = |certificate: &CertificateDer<'static>| {
+            CertifiedKey::new(vec![certificate.clone()], Arc::clone(&key)).keys_match().is_ok()
         };
-        let own = chain.iter().position(is_own).ok_or_else(|| {
-            fault(format!("the key in {key_name} belongs to no certificate in {name}"))
-        })?;
-        chain.swap(0, own);
-        Ok(CertifiedKey::new(chain, key))
+        match chain.iter().position(matches_key) {
+            Some(leaf) => Ok(CertifiedKey::new(ordered(chain, leaf), key)),
+            None => Err(self.mismatch(&chain, &*key)),
+        }
+    }
+
+    fn chain(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
+        let Self { names, certificate: (name, bytes), key: (_, key_bytes), .. } = self;
+        pem::certificates(bytes).map_err(|error| {
+            let is_swapped = matches!(error, PemError::WrongContent { .. })
+                && pem::certificates(key_bytes).is_ok();
+            let mut reason = format!("{name} {error}");
+            if is_swapped {
+                reason.push_str(&format!("; {} and {} are swapped", names.certificate, names.key));
+            }
+            Fault { setting: names.certificate, reason }
+        })
+    }
+
+    fn signing_key(&self) -> Result<Arc<dyn SigningKey>, Fault> {
+        let (name, bytes) = &self.key;
+        let fault = |reason| Fault { setting: self.names.key, reason: format!("{name} {reason}") };
+        let key = pem::private_key(bytes).map_err(|error| fault(error.to_string()))?;
+        let unsupported = UnsupportedKey::in_private_key(&key);
+        default_provider().key_provider.load_private_key(key).map_err(|_| {
+            fault(match unsupported {
+                Some(key) => PemError::Unsupported(key).to_string(),
+                None => "contains a malformed private key".to_owned(),
+            })
+        })
+    }
+
+    /// Explains why no certificate matched the key. rustls also reports a mismatch for a certificate that it
+    /// cannot parse.
+    fn mismatch(&self, chain: &[CertificateDer<'static>], key: &dyn SigningKey) -> Fault {
+        let Self { names, certificate: (name, _), key: (key_name, _), .. } = self;
+        let public_key = key.public_key();
+        let has_key = |certificate: &&CertificateDer<'static>| {
+            let both = parse(certificate).zip(public_key.as_ref());
+            both.is_some_and(|(certificate, key)| certificate.public_key().raw == key.as_ref())
+        };
+        let defect = match chain.iter().find(has_key) {
+            Some(leaf) => ParsedCertificate::try_from(leaf)
+                .err()
+                .map(|error| CertificateRejection::new(&error, leaf, &[], &[])),
+            None => chain.first().and_then(CertificateRejection::for_leaf),
+        };
+        match defect {
+            Some(defect) => {
+                Fault { setting: names.certificate, reason: format!("{name}: {defect}") }
+            }
+            None => Fault {
+                setting: names.key,
+                reason: format!(
+                    "the private key in {key_name} does not match any certificate in {name}"
+                ),
+            },
+        }
     }
 
     /// Whose certificates the other end must show; none: it needs none.
@@ -192,14 +247,13 @@ impl Content {
     /// # Errors
     /// What is wrong with their file.
     pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
-        let Some((name, bytes)) = &self.authorities else { return Ok(Vec::new()) };
-        certificates(self.names.authorities, name, bytes)
+        let Some(file) = &self.authorities else { return Ok(Vec::new()) };
+        ca_certificates(self.names.authorities, file)
     }
 
     /// All certificates, by the settings that name their files.
     pub(crate) fn all(&self) -> [(&'static str, Vec<CertificateDer<'static>>); 2] {
-        let Self { names, certificate: (name, bytes), .. } = self;
-        let own = certificates(names.certificate, name, bytes).unwrap_or_default();
+        let (names, own) = (self.names, self.chain().unwrap_or_default());
         [(names.certificate, own), (names.authorities, self.authorities().unwrap_or_default())]
     }
 
@@ -213,14 +267,11 @@ impl Content {
         let clients: Arc<dyn ClientCertVerifier> = match &self.authorities {
             None => Arc::new(NoClientAuth),
             Some((name, _)) => {
-                let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(self.authorities()?);
-                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-                    .build()
-                    .map_err(|error| Fault {
-                        setting: self.names.authorities,
-                        reason: format!("{name}: {error}"),
-                    })?
+                let verifier = ClientVerifier::new(self.authorities()?).map_err(|error| Fault {
+                    setting: self.names.authorities,
+                    reason: format!("{name}: {error}"),
+                })?;
+                Arc::new(verifier)
             }
         };
         let mut config = ServerConfig::builder_with_provider(provider)

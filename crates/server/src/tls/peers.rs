@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use quorate_raft::certificates::{Certificates, NAME};
+use rustls::pki_types::CertificateDer;
 
 use super::expiry::Expiry;
 use super::files::{Content, Fault, Files, NODES};
 use super::follow;
+use super::rejection::CertificateRejection;
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -23,7 +25,8 @@ impl PeerTls {
     pub(crate) fn new(files: Files, is_required: bool) -> Result<Self, Fault> {
         let content = files.read()?;
         let (own, authorities) = (content.pair()?, content.authorities()?);
-        let certificates = Certificates::new(own, &authorities, is_required).map_err(unfit)?;
+        let certificates = Certificates::new(own.clone(), &authorities, is_required)
+            .map_err(|error| rejected(&error, &own.cert, &authorities))?;
         Ok(Self { files, certificates })
     }
 
@@ -31,17 +34,26 @@ impl PeerTls {
     pub(crate) async fn follow(self, expiry: Arc<Expiry>) {
         let Self { files, certificates } = self;
         let take = |content: &Content| {
-            certificates.renew(content.pair()?, &content.authorities()?).map_err(unfit)
+            let (own, authorities) = (content.pair()?, content.authorities()?);
+            let renewed = certificates.renew(own.clone(), &authorities);
+            renewed.map_err(|error| rejected(&error, &own.cert, &authorities))
         };
         follow(files, expiry, take).await;
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn unfit(error: rustls::Error) -> Fault {
+/// Explains why other nodes would reject this node's certificate chain.
+fn rejected(
+    error: &rustls::Error,
+    chain: &[CertificateDer<'_>],
+    authorities: &[CertificateDer<'_>],
+) -> Fault {
+    let cause = chain.split_first().map_or(CertificateRejection::Malformed, |(leaf, rest)| {
+        CertificateRejection::new(error, leaf, rest, authorities)
+    });
     let reason = format!(
-        "{error}: no other node would take it. It needs the name {NAME}, an issuer that is in {}, and to be \
-         for both ends (serverAuth and clientAuth)",
+        "other nodes would reject this certificate: {cause}. A peer certificate needs \
+         subjectAltName=DNS:{NAME}, an issuer in {}, and both serverAuth and clientAuth",
         NODES.authorities
     );
     Fault { setting: NODES.certificate, reason }

@@ -40,13 +40,13 @@ fn certificates_are_read_as_people_save_them() {
     for (flags, told) in [
         (
             [("tls-certificate-file", &*pkcs12), ("tls", "optional")],
-            "--tls-certificate-file: PKCS12 is not in PEM form",
+            "--tls-certificate-file: PKCS12 is not in PEM format",
         ),
         (
             [("tls-certificate-file", &right), ("tls-key-file", &protected)],
-            "--tls-key-file: PROTECTED has a passphrase",
+            "--tls-key-file: PROTECTED contains an encrypted private key",
         ),
-        ([("tls-certificate-file", &right), ("tls-key-file", &other)], "belongs to no certificate"),
+        ([("tls-certificate-file", &right), ("tls-key-file", &other)], "does not match any"),
         (
             [("tls-certificate-file", &right), ("tls-client-ca-file", &right)],
             "asks for tls = required",

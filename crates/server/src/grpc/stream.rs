@@ -104,7 +104,9 @@ impl PushStream {
         }
         // Once is enough for a client that does not take it.
         if negotiates && self.own.is_empty() {
-            let abilities = br#"{"supportPersistentInstanceByGrpc":true,"fuzzyWatch":true,"lock":true,"mcp":false}"#;
+            // An absent key is not the same as `false`: Java 3.2 then sends the request, receives an
+            // error and marks the whole connection unhealthy.
+            let abilities = br#"{"supportPersistentInstanceByGrpc":true,"fuzzyWatch":true,"lock":true,"mcp":false,"agent":false}"#;
             let object = Object::request(None).raw("abilityTable", abilities);
             let object = object.text("module", "internal");
             self.own.push_back(push("SetupAckRequest", self.server.ip(), object));

@@ -1,8 +1,12 @@
 // What only clients of 3.x have: watching services and configurations by a pattern, and locks.
 
 import com.alibaba.nacos.api.NacosFactory;
+import com.alibaba.nacos.api.ai.AiFactory;
+import com.alibaba.nacos.api.ai.AiService;
 import com.alibaba.nacos.api.config.ConfigService;
 import com.alibaba.nacos.api.config.listener.ConfigFuzzyWatchChangeEvent;
+import com.alibaba.nacos.api.exception.NacosException;
+import com.alibaba.nacos.api.exception.runtime.NacosRuntimeException;
 import com.alibaba.nacos.api.lock.LockService;
 import com.alibaba.nacos.api.lock.model.LockInstance;
 import com.alibaba.nacos.api.naming.NamingService;
@@ -141,9 +145,27 @@ public class NewerClient {
     ConfigClient.same(true, taken.poll(15, TimeUnit.SECONDS));
   }
 
+  /** The client must fail an agent request locally, because the server does not offer the feature. */
+  static void agents(String servers) throws Exception {
+    AiService client = AiFactory.createAiService(ConfigClient.properties(servers));
+    // A request that reached the server would break the connection and change the second error.
+    for (int attempt = 0; attempt < 2; attempt++) {
+      int code = 0;
+      try {
+        client.getAgentCard("absent");
+      } catch (NacosException error) {
+        code = error.getErrCode();
+      } catch (NacosRuntimeException error) {
+        code = error.getErrCode();
+      }
+      ConfigClient.same(NacosException.SERVER_NOT_IMPLEMENTED, code);
+    }
+  }
+
   public static void run(String servers) {
     check("fuzzy watch of configurations", () -> configs(servers));
     check("fuzzy watch of services", () -> services(servers));
+    check("agent requests are reported as unsupported", () -> agents(servers));
     check("locks", () -> locking(servers));
     check("locks that are taken twice and waited for", () -> waiting(servers));
   }

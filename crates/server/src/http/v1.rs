@@ -223,8 +223,9 @@ pub(crate) async fn remove(app: App, client: Client, head: Parts, whole: Whole) 
     let ip = writer.ip.clone();
     let outcome = match release {
         None => config::remove(&app.node, key.clone(), writer, app.deadline()).await,
-        Some(name) => {
-            config::end_release(&app.node, key.clone(), vec![name], writer, app.deadline()).await
+        Some(tag) => {
+            let names = config::releases_of(tag);
+            config::end_release(&app.node, key.clone(), names, writer, app.deadline()).await
         }
     };
     let requester = caller::app(&head.headers);
@@ -267,7 +268,7 @@ fn read_remove<'a>(
     let group = required(&pairs, "group", path)?;
     let tenant = optional(&pairs, "tenant")?.unwrap_or_default();
     let key = check::key(&tenant, &data_id, &group)?;
-    // The name of a gray release as it is: `tag_v1`, not `v1`.
+    // Either the tag of a gray release (`blue`) or its full name (`tag_blue`).
     let release = check::release(optional(&pairs, "tag")?)?.map(Cow::into_owned);
     let writer = writer(&pairs, headers, client)?;
     Ok((NamedKey { key, tenant }, release, writer))

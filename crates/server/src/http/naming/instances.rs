@@ -30,9 +30,6 @@ fn named(request: &NamingRequest) -> Result<InstanceTarget, Trouble> {
 pub(super) async fn register(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, instance, is_ephemeral) = named(request)?;
     let node = &request.app.node;
-    if request.is_v1() {
-        instances::check_made_kind(node, &key, is_ephemeral)?;
-    }
     if is_ephemeral {
         let client = ClientId::of_address(&instance.ip, instance.port);
         instances::register(node, &key, &client, Box::new([instance]))?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::kind::cell::{Cell, CellKey, CellWrite, Expected, Fate, SEPARATOR, Table};
 use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use quorate_core::store::{State, Store};
-use quorate_core::time::{Revision, SteadyTime};
+use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -292,20 +292,6 @@ impl Service {
     }
 }
 
-/// Whether somebody said since then that the instances of a service are of this kind.
-pub(crate) fn is_made_as(
-    state: &State,
-    service: &ServiceKey,
-    is_ephemeral: bool,
-    since: SteadyTime,
-) -> bool {
-    // One that ends by itself was said by nobody: see `instances::keep_known`.
-    let cell = state.cell(&service_cell(service));
-    let cell = cell.filter(|cell| cell.modified > since && cell.expires.is_none());
-    let said = cell.and_then(|cell| read::<ServiceSettings>(cell));
-    said.is_some_and(|said| said.value.is_ephemeral == is_ephemeral)
-}
-
 /// Looks at a service.
 pub(crate) fn look(node: &Node, key: &ServiceKey) -> Service {
     // The number first: what is written after it brings a new one.
@@ -351,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_service_keeps_its_kind_for_a_while() {
+    fn empty_service_takes_the_kind_of_its_first_instance() {
         let service = ServiceKey::new("public", "G", "s").unwrap();
         let mut state = State::default();
         let command = Command::WriteCells(vec![put(
@@ -361,9 +347,6 @@ mod tests {
         )]);
         let made = Proposal { id: ProposalId::default(), time: Stamp::at(1000), command };
         state.apply(Revision(1), &made);
-        let kinds =
-            |since| [false, true].map(|kind| is_made_as(&state, &service, kind, SteadyTime(since)));
-        assert_eq!((kinds(999), kinds(1000)), ([true, false], [false, false]));
         let seen = |instances| ServiceView { instances, ..ServiceView::default() };
         assert!(!look_in(&state, &service, seen(Vec::new())).is_ephemeral, "as it was made");
         let instance = Instance {

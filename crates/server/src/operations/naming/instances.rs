@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::Beat;
 use quorate_core::naming::{ClientId, Instance, Metadata, Place, ServiceKey};
-use quorate_core::time::{Revision, SteadyTime};
+use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
@@ -40,8 +40,6 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     Ok(())
 }
 
-/// For so long v1 holds to the kind that a service without instances was made with.
-const KIND_KEPT_MS: u64 = 5000;
 /// How long a service without instances is known of which nobody said anything.
 const EMPTY_KNOWN_MS: u64 = 60_000;
 /// What is not needed for an answer to be true waits no longer for a majority.
@@ -69,19 +67,6 @@ fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
     let text =
         format!("Current service {service} is {held} service, can't {verb} {wanted} instance.");
     NamingError::thrown(&text)
-}
-
-/// Whether the first instance of a service is of the kind that somebody has just made it with.
-pub(crate) fn check_made_kind(
-    node: &Node,
-    key: &Allowed<Write, ServiceKey>,
-    is_ephemeral: bool,
-) -> Result<(), NamingError> {
-    let since = SteadyTime(node.steady_time().0.saturating_sub(KIND_KEPT_MS));
-    let is_other = node
-        .store()
-        .look(|state| state.has_cells() && agreed::is_made_as(state, key, !is_ephemeral, since));
-    if is_other { Err(wrong_kind(key, is_ephemeral, "register")) } else { Ok(()) }
 }
 
 /// Registers ephemeral instances of a client: in the place of all that it had of the service. True

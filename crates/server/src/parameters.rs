@@ -35,8 +35,9 @@ pub(crate) const GROUP: Rule = Rule { name: "group", limit: 128, allows: is_plai
 pub(crate) const IP: Rule = Rule {
     name: "ip",
     limit: 128,
-    allows: |c| !c.is_whitespace() && !('\u{4e00}'..='\u{9fa5}').contains(&c),
-    allowed: "all but white space and Chinese letters",
+    // The address is part of a storage key, in which control characters are separators.
+    allows: |c| !c.is_whitespace() && !c.is_control() && !('\u{4e00}'..='\u{9fa5}').contains(&c),
+    allowed: "all characters except whitespace, control characters and Chinese characters",
 };
 
 const PLAIN: &str = "letters, digits, _ - . and :";

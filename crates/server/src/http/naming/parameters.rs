@@ -40,7 +40,11 @@ impl<'a> Parameters<'a> {
             Some((group, name)) => (Cow::Borrowed(group), name),
             None => (any(&["groupName", "groupNameParam"])?, &*service),
         };
-        let (clusters, ip) = (any(&["clusters"])?, any(&["ip"])?);
+        let (clusters, mut ip) = (any(&["clusters"])?, any(&["ip"])?);
+        if request.asked.operation == NamingOperation::Deregister {
+            // Earlier releases stored addresses with control characters, which must stay removable.
+            ip = ip.replace(char::is_control, "").into();
+        }
         // On lists this one may name several, and nothing is made of it. What is taken back has its name
         // already, whoever gave it.
         let is_free = request.asked.operation.names_clusters()

@@ -3,6 +3,7 @@
 use std::io::{Cursor, Read, Write};
 use std::net::SocketAddr;
 
+use quorate_core::content::Md5;
 use serde_json::{Value, json};
 use zip::write::SimpleFileOptions;
 use zip::{ZipArchive, ZipWriter};
@@ -287,6 +288,47 @@ async fn what_is_exported_can_be_imported() {
 }
 
 /// The numbers of all configurations there are.
+#[tokio::test]
+async fn export_is_rejected_when_import_would_exceed_its_memory_limit() {
+    let options = Options::default()
+        .with("--form-body-max-bytes", "512KiB")
+        .with("--body-in-flight-max-bytes", "4MiB");
+    let cluster = Cluster::alone(&options).await;
+    let address = cluster.client(0).address();
+    for count in 1..=12 {
+        publish(cluster.client(0), &format!("large-{count}"), &"x".repeat(100_000)).await;
+        let exported = get(address, "/nacos/v1/cs/configs?exportV2=true&tenant=&ids=").await;
+        if exported.status != 200 {
+            assert_eq!(exported.status, 400);
+            assert!(count > 4, "the export of {count} configurations is within the limits");
+            let error = String::from_utf8(exported.body).unwrap();
+            assert!(error.contains("body_in_flight_max_bytes"), "{error}");
+            return;
+        }
+        let path = format!("{V1}&policy=OVERWRITE");
+        let imported = upload(address, &path, Some(&exported.body)).await;
+        assert_eq!(imported.status, 200, "{}", String::from_utf8_lossy(&imported.body));
+        assert_eq!(body(&imported)["data"]["succCount"], count);
+    }
+    panic!("no export was rejected");
+}
+
+#[tokio::test]
+async fn export_is_rejected_when_import_would_exceed_the_upload_limit() {
+    let options = Options::default().with("--form-body-max-bytes", "64KiB");
+    let cluster = Cluster::alone(&options).await;
+    for number in 0..4 {
+        // Digests compress to about half their length.
+        let digest = |line| Md5::of(format!("{number} {line}").as_bytes()).to_string();
+        let content: String = (0..1500).map(digest).collect();
+        publish(cluster.client(0), &format!("random-{number}"), &content).await;
+    }
+    let path = "/nacos/v3/admin/cs/config/export?ids=";
+    let exported = get(cluster.client(0).address(), path).await;
+    assert_eq!(exported.status, 400);
+    assert!(body(&exported)["data"].as_str().unwrap().contains("form_body_max_bytes"));
+}
+
 async fn numbers(address: SocketAddr) -> Vec<String> {
     let list = "/nacos/v3/admin/cs/config/list?dataId=&groupName=&pageNo=1&pageSize=5000";
     let listed = body(&get(address, list).await);

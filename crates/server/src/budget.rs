@@ -69,6 +69,11 @@ impl Budget {
         Self { small: semaphore(small), large: semaphore(total - small), total }
     }
 
+    /// Returns the most bytes that one large request can hold when no other request holds any.
+    pub(crate) const fn large_capacity(&self) -> usize {
+        self.total - self.total / SMALL_PART
+    }
+
     /// Bytes in memory now.
     pub(crate) fn used(&self) -> usize {
         self.total - self.small.available_permits() - self.large.available_permits()

@@ -1,6 +1,7 @@
 //! Import and export of configurations as a ZIP archive.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
@@ -17,6 +18,7 @@ use super::super::response::{Response, caused, hold, malformed, respond};
 use super::copy::{CopyOutcome, publish_all, read_policy, target};
 use super::{ConfigOperation, ManageRequest, config};
 use crate::access::Caller;
+use crate::app::App;
 use crate::archive::{self, Archive, ArchiveError, Format, Item, Unrecognized};
 use crate::budget::Share;
 use crate::clock;
@@ -31,6 +33,8 @@ use crate::text::pairs::Form;
 
 /// Most configurations of one archive.
 const MAX_EXPORTED: usize = 20_000;
+/// Allowance for the multipart form around an uploaded archive, in bytes.
+const FORM_OVERHEAD: usize = 4096;
 
 /// The archive of what is selected, by numbers or by a filter.
 pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> {
@@ -49,6 +53,9 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
             let text = format!("more than {MAX_EXPORTED} configurations: export them in parts");
             return Err(Trouble::invalid(text));
         }
+        if bytes > app.imports.large_capacity() {
+            return Err(exceeds_import_memory(app));
+        }
         if !app.answers.take(&mut share, bytes) {
             return Err(Failure::AnswersInFlight.into());
         }
@@ -63,6 +70,7 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
             Trouble::Known(status, Code::SERVER, error.to_string())
         });
         let packed = packed?;
+        check_importable(app, &packed)?;
         // The contents themselves are not kept until it is sent.
         share.keep(packed.len());
         Ok((packed, share))
@@ -75,6 +83,43 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
         response.headers_mut().insert(CONTENT_DISPOSITION, name);
     }
     Ok(response)
+}
+
+/// Rejects an archive that this node would refuse to import, by reading it as an import does.
+fn check_importable(app: &App, packed: &[u8]) -> Result<(), Trouble> {
+    let mut needed = packed.len() + FORM_OVERHEAD;
+    let limit = app.limits.body_bytes;
+    if needed > limit {
+        return Err(not_importable(format_args!(
+            "the archive has {} bytes, and an upload is limited to {limit} bytes (form_body_max_bytes)",
+            packed.len()
+        )));
+    }
+    let capacity = app.imports.large_capacity();
+    let read = archive::read(packed, &mut |bytes| {
+        needed += bytes;
+        needed <= capacity
+    });
+    match read {
+        Ok(_) => Ok(()),
+        Err(_) if needed > capacity => Err(exceeds_import_memory(app)),
+        Err(error) => Err(not_importable(error)),
+    }
+}
+
+fn exceeds_import_memory(app: &App) -> Trouble {
+    not_importable(format_args!(
+        "an import is limited to {} bytes, compressed and uncompressed together \
+         (raise body_in_flight_max_bytes to increase the limit)",
+        app.imports.large_capacity()
+    ))
+}
+
+fn not_importable(reason: impl Display) -> Trouble {
+    Trouble::invalid(format!(
+        "the export is too large to be imported again: {reason}. Export fewer configurations at a \
+         time, or use `quorate config export`."
+    ))
 }
 
 /// What is to be exported. Numbers leave every other filter out of account but, in the third

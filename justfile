@@ -5,9 +5,13 @@ fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# The gate.
+# The checks that every change must pass.
 ci:
     .ci/run
+
+# The same checks and the slow ones.
+ci-full:
+    .ci/full
 
 # Load beside its baselines.
 bench *ARGS:

@@ -8,6 +8,8 @@
 mod crates;
 #[path = "tidy/door.rs"]
 mod door;
+#[path = "tidy/filters.rs"]
+mod filters;
 #[path = "tidy/layers.rs"]
 mod layers;
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Checks the Kubernetes manifests without a cluster: the plain ones against the schemas of the
-# oldest and the newest API they are for; the chart rendered, the same; the default rendering says
-# what the plain manifests say; values that must be refused are.
+# Checks the Kubernetes manifests without a cluster. Validates the plain manifests and the rendered
+# chart against the oldest and the newest supported API, compares the default rendering with the
+# plain manifests, and checks that invalid values are rejected.
 #
 #   deploy/kubernetes/check.sh
 #
-# Ends with one line, "kubernetes: N passed, N failed, N skipped". Exit code 1 when one failed; 77
-# when nothing could be checked. What a pod lives through is tests/pods/run.
+# The last line is "kubernetes: N passed, N failed, N skipped". Exits with 1 if a check failed, and
+# with 77 if a tool could not be installed. tests/pods/run tests the lifecycle of pods.
 set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 . ./tools.sh
@@ -33,7 +33,7 @@ skip() { skipped=$((skipped + 1)); echo "SKIP $*"; }
 end() {
   echo "kubernetes: $passed passed, $failed failed, $skipped skipped"
   [ "$failed" = 0 ] || exit 1
-  [ "$passed" != 0 ] || exit 77
+  [ "$skipped" = 0 ] || exit 77
   exit 0
 }
 

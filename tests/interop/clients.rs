@@ -14,6 +14,9 @@ use tokio::sync::OnceCell;
 /// For fetching a client and compiling what it depends on, beside all other tests.
 const INSTALL: Duration = Duration::from_secs(400);
 
+/// The one client that CI may skip, because not all of its Maven artifacts resolve yet.
+const OPTIONAL: &str = "java-3.3.0";
+
 /// A client and its version.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Client {
@@ -37,7 +40,8 @@ type Installed = Result<PathBuf, String>;
 /// What was installed already, by the names of its directories.
 static INSTALLED: Mutex<BTreeMap<String, Arc<OnceCell<Installed>>>> = Mutex::new(BTreeMap::new());
 
-/// Installs at most once, whoever asks: `install` gets a directory that is kept between runs.
+/// Runs `install` at most once per name, with a directory that is kept between runs. A failure
+/// panics if `INTEROP_REQUIRED` is set, so that CI never skips a client unnoticed.
 pub(crate) async fn once(name: &str, install: impl AsyncFnOnce(PathBuf) -> Installed) -> Installed {
     let cell = Arc::clone(INSTALLED.lock().unwrap().entry(name.to_owned()).or_default());
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interop").join(name);
@@ -45,7 +49,12 @@ pub(crate) async fn once(name: &str, install: impl AsyncFnOnce(PathBuf) -> Insta
         fs::create_dir_all(&directory).map_err(|error| error.to_string())?;
         install(directory).await
     });
-    installed.await.clone()
+    let installed = installed.await.clone();
+    if let Err(reason) = &installed {
+        let is_required = std::env::var_os("INTEROP_REQUIRED").is_some() && name != OPTIONAL;
+        assert!(!is_required, "cannot install {name}: {reason}");
+    }
+    installed
 }
 
 /// Runs a command to its end. The error tells why it is no success.
@@ -153,7 +162,7 @@ pub(crate) fn java(class_path: &str) -> Command {
     command
 }
 
-async fn java_client(version: &str) -> Result<String, String> {
+pub(crate) async fn java_client(version: &str) -> Result<String, String> {
     let is_newer = version.starts_with('3');
     let defines = [
         &*format!("-Dnacos.version={version}"),

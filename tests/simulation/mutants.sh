@@ -15,14 +15,15 @@ trap 'rm -rf "$copy"' EXIT
 cd "$copy"
 git apply "$patch"
 promises() {
-    cargo test -q -p quorate-server --test simulation "$@"
+    tests/run-matching -q -p quorate-server --test simulation -- promises chosen:: "$@"
 }
-promises --no-run
+# Fails here if the build or a filter is broken. Below, that would look like a caught mutant.
+promises --list >/dev/null
 # shellcheck disable=SC2046 # a word for each name
 [ $# -gt 0 ] || set -- $(sed -n 's/.*mutant("\([a-z-]*\)").*/\1/p' "$patch" | sort -u)
 escaped=0
 for name in "$@"; do
-    if QUORATE_MUTANT=$name promises -- promises chosen:: --nocapture >run.txt 2>&1; then
+    if QUORATE_MUTANT=$name promises --nocapture >run.txt 2>&1; then
         echo "| $name | ESCAPED under $QUORATE_SIM_SEEDS |"
         escaped=1
     else

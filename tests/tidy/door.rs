@@ -43,8 +43,8 @@ fn what_is_needed_is_said_of_each_route() {
         manifest["workspace"]["lints"]["clippy"]["wildcard_enum_match_arm"].as_str(),
         Some("warn")
     );
-    let gate = fs::read_to_string(root().join(".ci/run")).unwrap();
-    assert!(gate.contains("cargo clippy --workspace --all-targets --locked -- -D warnings"));
+    let steps = fs::read_to_string(root().join(".ci/steps.sh")).unwrap();
+    assert!(steps.contains("cargo clippy --workspace --all-targets --locked -- -D warnings"));
     let source = |path| fs::read_to_string(root().join("crates/server/src").join(path)).unwrap();
     for path in ["http/table/row.rs", "http/table/configs.rs", "http/table/naming.rs"] {
         let text = source(path);

@@ -46,6 +46,7 @@ mod restart;
 mod rights;
 mod routes;
 mod secret;
+mod server_list;
 mod services;
 mod settings;
 mod targets;

@@ -68,7 +68,7 @@ impl Cluster {
 
     /// One more node, not started, which only joins.
     pub(crate) fn grow(&mut self, options: &Options) -> usize {
-        let own = free_addresses(3).try_into().expect("three");
+        let own = free_nodes(1)[0];
         let peers: Vec<_> = self.nodes.iter().map(|node| node.peer_address()).collect();
         self.nodes.push(Node::new(own, &peers, &options.clone().switch("--join-only")));
         self.nodes.len() - 1

@@ -2,16 +2,16 @@
 //! with the same cases; at the end a table of clients and cases, one for configurations and one for
 //! services. And applications.
 //!
-//! The usual run has the most used client and the oldest kind; the gate has all (CONTRIBUTING.md).
+//! The default run uses one gRPC client (Java) and one HTTP client (Python); `.ci/full` uses all.
 //!
-//! Where an interpreter or the registry is missing, SKIP is printed with the reason; what a
-//! client does against the cluster is never skipped.
+//! A client that cannot be installed is skipped with the reason, unless `INTEROP_REQUIRED` is set.
 
 #![cfg(test)]
 
 mod clients;
 mod database;
 mod directory;
+mod endpoint;
 #[path = "../harness/harness.rs"]
 mod harness;
 mod matrix;

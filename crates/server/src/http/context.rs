@@ -15,8 +15,9 @@ pub(super) const USUAL: &str = "/nacos";
 
 /// The path below the usual context for one below `context`; `None` when it stays what it is.
 fn entered(context: &str, path: &str) -> Option<String> {
-    // These are this server's own.
-    let own = ["/quorate", "/metrics", console::PATH];
+    // Quorate's own routes ignore the context path. So does the address-server list, whose path
+    // several SDKs hard-code.
+    let own = ["/quorate", "/metrics", console::PATH, "/nacos/serverlist"];
     if own.iter().any(|own| path.strip_prefix(own).is_some_and(is_rest)) {
         return None;
     }
@@ -103,6 +104,8 @@ mod tests {
             ("/a", "/a", Some("/nacos")),
             ("/a", "/ab/v1/cs/configs", None),
             ("/a", "/nacos/v1/cs/configs", Some("/-/nacos/v1/cs/configs")),
+            ("/a", "/a/serverlist", Some("/nacos/serverlist")),
+            ("/a", "/nacos/serverlist", None),
             ("/a", "/v3/console/ns/service", None),
             ("", "/v1/cs/configs", Some("/nacos/v1/cs/configs")),
             ("", "/quorate/v1/cluster", None),

@@ -1,11 +1,13 @@
 //! The members as the reference lists them. What would change them there is
 //! answered as not allowed: `quorate cluster` and `/quorate/v1/cluster/change` do that.
 
+use std::collections::BTreeSet;
+
 use hyper::{Method, StatusCode};
 use quorate_raft::status::{MemberStatus, Status};
 use serde::Serialize;
 
-use super::response::{PLAIN_JSON, Response, error_page, json, malformed};
+use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
 use super::subject::NotDone;
 use crate::app::App;
 use crate::text::pairs::{Form, Malformed, Pairs};
@@ -16,6 +18,8 @@ pub(super) const SPOKEN_RELEASE: &str = "3.1.0";
 /// What is asked of the list of members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MembersRoute {
+    /// `GET /nacos/serverlist`
+    ServerList,
     /// `GET /nacos/v1/core/cluster/self`
     SelfV1,
     /// `GET /nacos/v1/core/cluster/nodes`
@@ -51,6 +55,7 @@ pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &s
     };
     let status = app.node.status();
     match asked {
+        MembersRoute::ServerList => server_list(&status),
         MembersRoute::SelfV1 => old(this(&status)),
         MembersRoute::ListV1 => old(begin_with(&status, &filter.keyword)),
         MembersRoute::Reachable => {
@@ -78,6 +83,23 @@ pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &s
             NotDone::tell(json(StatusCode::OK, &PLAIN_JSON, &body))
         }
     }
+}
+
+/// Returns the address-server list that SDKs read when `endpoint` is set: one `host:port` per line.
+///
+/// SDKs fetch the list before they log in, so the route needs no credentials. Unreachable members
+/// stay on the list: SDKs fail over by themselves, and a partitioned node would otherwise direct
+/// every client to itself.
+fn server_list(status: &Status) -> Response {
+    // A node that replaces a lost disk has the same address as the member that it replaces.
+    let addresses: BTreeSet<&str> = status.members.iter().map(|it| &*it.member.http).collect();
+    if addresses.is_empty() {
+        // An SDK keeps its previous list after an error, but would adopt an empty one.
+        let message = "this node has not joined a cluster yet\n";
+        return respond(StatusCode::SERVICE_UNAVAILABLE, &TEXT, message);
+    }
+    let lines: String = addresses.into_iter().flat_map(|address| [address, "\n"]).collect();
+    respond(StatusCode::OK, &TEXT, lines)
 }
 
 fn below_context(path: &str) -> &str {

@@ -78,6 +78,7 @@ pub(super) const TABLE: &[Row] = table! {
     GET Root "/quorate/v1/services/instances" Own View(ViewRoute::Instances), READ;
     POST Root "/quorate/v1/services/instances" Own View(ViewRoute::ChangeInstances), WRITE;
     GET Root "/quorate/v1/services/subscribers" Own View(ViewRoute::Subscribers), READ;
+    GET Context "/serverlist" Bare Members(MembersRoute::ServerList), OPEN;
     POST Both "/v1/auth/login" V1 Login, OPEN;
     POST Both "/v1/auth/permissions" V1 v1(UsersOperation::Grant), write(Area::Access), console("");
     DELETE Both "/v1/auth/permissions" V1 v1(UsersOperation::Revoke), write(Area::Access), console("");

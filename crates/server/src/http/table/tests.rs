@@ -73,7 +73,7 @@ fn name_and_paths(generation: Generation) -> (&'static str, &'static [&'static s
         Generation::V3Client => ("v3 client", &["/v3/client/"]),
         Generation::V3Admin => ("v3 admin", &["/v3/admin/", "/v3/auth/"]),
         Generation::V3Console => ("v3 console", &["/v3/console/"]),
-        Generation::Bare => ("", &["/actuator/", "/index.html", "/prometheus"]),
+        Generation::Bare => ("", &["/actuator/", "/index.html", "/prometheus", "/serverlist"]),
         Generation::Own => ("Quorate", &["/quorate/", "/console", "/metrics"]),
     }
 }

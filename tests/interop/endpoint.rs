@@ -30,7 +30,7 @@ async fn balance(listener: TcpListener, nodes: [SocketAddr; 2]) {
 #[ignore = "long: the client refreshes the list every 30 s"]
 async fn java_client_follows_a_membership_change_through_the_endpoint() {
     let class_path = java_client("2.5.1").await.unwrap();
-    let mut all = Cluster::alone(&Options::default()).await;
+    let mut all = Cluster::start(1).await;
     let new = all.grow(&Options::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = listener.local_addr().unwrap();

@@ -34,7 +34,7 @@ run_step() {
   local name=$1 started=$SECONDS log="$tools/logs/$1.log" code
   echo "=== $name"
   # shellcheck disable=SC2016 # expanded by the inner shell
-  timeout --foreground "$STEP_TIMEOUT_SECONDS" bash -c \
+  timeout --kill-after=10 "$STEP_TIMEOUT_SECONDS" bash -c \
     "$(declare -f); tools=\$1; set -uo pipefail; step_${name//-/_}" step "$tools" 2>&1 </dev/null | tee "$log"
   code=${PIPESTATUS[0]}
   if ((code == 0)); then
@@ -123,7 +123,10 @@ step_type_check() {
 }
 
 # The README's test command. It includes an HTTP client (Python) and a gRPC client (Java).
-step_tests() { debian_tool dig bind9-dnsutils && cargo test --workspace --no-fail-fast; }
+# `--show-output` lets the summary list the tests that this machine cannot run.
+step_tests() {
+  debian_tool dig bind9-dnsutils && cargo test --workspace --no-fail-fast -- --show-output
+}
 
 cargo_deny() { { conda_tool cargo-deny || cargo_tool cargo-deny 0.20.2; } && cargo deny "$@"; }
 

@@ -1,241 +1,399 @@
-//! Users of an OpenLDAP server log in with the password that they have there.
+//! LDAP authentication against a real OpenLDAP server.
 
-use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+mod slapd;
 
-use ldap3::LdapConnAsync;
-use tokio::process::{Child, Command};
+use std::time::Duration;
 
-use super::clients::{once, run};
-use super::harness::{Client, Cluster, Options, READY, quorate, wait_until};
+use serde_json::{Value, json};
+use tokio::process::Command;
 
-/// The server and what it needs, as Debian names them.
-const PACKAGES: [&str; 7] =
-    ["slapd", "libldap-2.5-0", "libltdl7", "libodbc2", "libperl5.36", "libsasl2-2", "libwrap0"];
-const SUFFIX: &str = "dc=example,dc=org";
-const ENTRIES: &str = "\
-dn: dc=example,dc=org
-objectClass: dcObject
-objectClass: organization
-dc: example
-o: example
+use self::slapd::{SUFFIX, Slapd, fixture, group, operate, user};
+use super::clients::run;
+use super::harness::{Cluster, GrpcClient, READY, wait_until, within};
 
-dn: ou=people,dc=example,dc=org
-objectClass: organizationalUnit
-ou: people
+const ADA: &str = "uid=ada,ou=people";
+const OPS: &str = "cn=ops,ou=groups";
+/// Grants the group `ops` access to the namespace `dev`.
+const OPS_MAPPING: &[(&str, &str)] = &[("dev", "groups=ops")];
 
-dn: uid=ada,ou=people,dc=example,dc=org
-objectClass: inetOrgPerson
-uid: ada
-cn: Ada
-sn: L
-userPassword: her own
-
-dn: uid=bob,ou=people,dc=example,dc=org
-objectClass: inetOrgPerson
-uid: bob
-cn: Bob
-sn: B
-userPassword: his own
-
-dn: cn=ops,dc=example,dc=org
-objectClass: groupOfNames
-cn: ops
-member: uid=ada,ou=people,dc=example,dc=org
-";
-
-/// Unpacks the server: installed, it would run by itself.
-async fn unpacked() -> Result<PathBuf, String> {
-    once("slapd", async |directory| {
-        let mut download = Command::new("apt-get");
-        run(download.arg("download").args(PACKAGES).current_dir(&directory)).await?;
-        for package in std::fs::read_dir(&directory).map_err(|error| error.to_string())?.flatten() {
-            run(Command::new("dpkg").arg("-x").arg(package.path()).arg(directory.join("root")))
-                .await?;
-        }
-        Ok(directory.join("root"))
-    })
-    .await
+/// Returns the entries of ada, who is in the group `ops`, and bob, who is not.
+fn ada_and_bob() -> Vec<String> {
+    vec![user("ada"), user("bob"), group(OPS, &[ADA])]
 }
 
-/// A server with the entries above, over TLS and without.
-struct Slapd {
-    plain: String,
-    secure: String,
-    _process: Child,
-    home: tempfile::TempDir,
-}
-
-fn fixture(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls");
-    folder.join(name).to_str().unwrap().to_owned()
-}
-
-/// The same place by an address that its certificate does not name.
-fn elsewhere(url: &str) -> String {
-    url.replace("127.0.0.1", "127.0.0.3")
-}
-
-impl Slapd {
-    async fn start(root: &Path, certificate: &str) -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let file = |name: &str| home.path().join(name);
-        let shown = |path: PathBuf| path.to_str().unwrap().to_owned();
-        let schema = |name: &str| shown(root.join(format!("etc/ldap/schema/{name}.schema")));
-        std::fs::create_dir(file("db")).unwrap();
-        std::fs::write(file("entries"), ENTRIES).unwrap();
-        let settings = format!(
-            "include {}\ninclude {}\ninclude {}\nmodulepath {}\nmoduleload back_mdb\n\
-             TLSCertificateFile {}\nTLSCertificateKeyFile {}\ndatabase mdb\nsuffix {SUFFIX}\n\
-             rootdn cn=reader,{SUFFIX}\nrootpw reads\ndirectory {}\n",
-            schema("core"),
-            schema("cosine"),
-            schema("inetorgperson"),
-            shown(root.join("usr/lib/ldap")),
-            fixture(&format!("{certificate}.pem")),
-            fixture(&format!("{certificate}.key")),
-            shown(file("db")),
-        );
-        std::fs::write(file("slapd.conf"), settings).unwrap();
-        let slapd = || {
-            let mut command = Command::new(root.join("usr/sbin/slapd"));
-            command.env("LD_LIBRARY_PATH", root.join("usr/lib/x86_64-linux-gnu"));
-            command.kill_on_drop(true).stdin(Stdio::null()).stderr(Stdio::null());
-            command
-        };
-        let add = ["-T", "add", "-f"];
-        let mut adding = slapd();
-        adding.args(add).arg(file("slapd.conf")).arg("-l").arg(file("entries"));
-        run(&mut adding).await.expect("entries");
-        let held = ["127.0.0.1:0"; 2].map(|any| TcpListener::bind(any).unwrap());
-        let [plain, secure] = held.map(|it| it.local_addr().unwrap().port());
-        let (plain, secure) =
-            (format!("ldap://127.0.0.1:{plain}"), format!("ldaps://127.0.0.1:{secure}"));
-        let mut serving = slapd();
-        let all = format!("{plain} {secure} {}", elsewhere(&secure));
-        serving.args(["-d", "0", "-h", &all, "-f"]).arg(file("slapd.conf"));
-        let process = serving.spawn().expect("slapd starts");
-        Self { plain, secure, _process: process, home }
-    }
-
-    /// A node that looks its users up there, in which those of the group `ops` read `dev`.
-    async fn cluster(&self, url: &str) -> Cluster {
-        let file = |name: &str, text: &str| {
-            let path = self.home.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            path.to_str().unwrap().to_owned()
-        };
-        let options = Options::default()
-            .with("--auth", "enforce")
-            .with("--issuer-ca-file", fixture("ca.pem"))
-            .with("--ldap-url", url)
-            .with("--ldap-ask-every", "1s")
-            .with("--ldap-base", SUFFIX)
-            .with("--ldap-bind", format!("cn=reader,{SUFFIX}"))
-            .with("--ldap-password-file", file("reads", "reads\n"));
-        let cluster = Cluster::alone(&options).await;
-        let own = file("own", "local");
-        for words in [
-            format!("user add nacos --admin --password-file {own}"),
-            format!("user add bob --password-file {own}"),
-            "role grant operator dev:*:* rw".to_owned(),
-            "issuer add ops --url ldap --claim groups=ops --role operator".to_owned(),
-        ] {
-            operate(&cluster, &words).await;
-        }
-        cluster
-    }
-}
-
-impl Slapd {
-    async fn remove(&self, entry: &str) {
-        let (connection, mut ldap) = LdapConnAsync::new(&self.plain).await.unwrap();
-        let removing = async {
-            ldap.simple_bind(&format!("cn=reader,{SUFFIX}"), "reads").await.unwrap();
-            ldap.delete(&format!("{entry},{SUFFIX}")).await.unwrap().success().unwrap();
-        };
-        tokio::select! {
-            () = removing => {}
-            ended = connection.drive() => panic!("{ended:?}"),
-        }
-    }
-}
-
-async fn operate(cluster: &Cluster, words: &str) {
-    let server = format!("http://{}", cluster.client(0).address());
-    let data = cluster.nodes()[0].data();
-    let reach = ["--server", &server, "--data-dir", data.to_str().unwrap()];
-    let (group, rest) = words.split_once(' ').unwrap();
-    let rest: Vec<_> = rest.split(' ').collect();
-    quorate(&[&[group], &reach[..], &rest].concat()).await.done();
-}
-
-/// The status of a login, and its token. A busy node or directory is asked again, as it says.
-async fn log_in(client: &Client, name: &str, password: &str) -> (u16, String) {
+/// Returns the response to a login, or `None` if it is rejected. Retries while the node responds with 503.
+async fn log_in(cluster: &Cluster, name: &str, password: &str) -> Option<Value> {
     let path = format!("/nacos/v1/auth/users/login?username={name}&password={password}");
-    let answer = wait_until("a login or a refusal", READY, async || {
-        let answer = client.call("POST", &path).await.unwrap();
-        (answer.status != 503).then_some(answer)
+    let response = wait_until("a login result", READY, async || {
+        let response = cluster.client(0).call("POST", &path).await.unwrap();
+        (response.status != 503).then_some(response)
     })
     .await;
-    let body: serde_json::Value = serde_json::from_str(answer.text()).unwrap_or_default();
-    (answer.status, body["accessToken"].as_str().unwrap_or_default().to_owned())
+    (response.status != 403).then(|| serde_json::from_str(response.text()).unwrap())
+}
+
+async fn token(cluster: &Cluster, name: &str) -> String {
+    let response = log_in(cluster, name, "secret").await;
+    let response = response.unwrap_or_else(|| panic!("{name} cannot log in"));
+    response["accessToken"].as_str().unwrap().to_owned()
+}
+
+async fn can_read(cluster: &Cluster, token: &str, namespace: &str) -> bool {
+    let path = format!("/nacos/v1/cs/configs?dataId=a&group=g&tenant={namespace}");
+    let response = cluster.client(0).get_with(&path, &[("accessToken", token)]).await.unwrap();
+    assert!([200, 403, 404].contains(&response.status), "{}", response.status);
+    response.status != 403
+}
+
+async fn wait_for_access(cluster: &Cluster, token: &str, namespace: &str, expected: bool) {
+    wait_until(&format!("access to {namespace} to be {expected}"), READY, async || {
+        (can_read(cluster, token, namespace).await == expected).then_some(())
+    })
+    .await;
+}
+
+async fn wait_for_log(cluster: &Cluster, text: &str) {
+    wait_until(text, READY, async || cluster.nodes()[0].log().contains(text).then_some(())).await;
+}
+
+/// Subscribes to a service in `dev` over an existing connection.
+async fn subscribe(client: &mut GrpcClient, token: &str) {
+    let request =
+        json!({"namespace": "dev", "groupName": "g", "serviceName": "s", "subscribe": true});
+    let response = client.ask_as(token, "SubscribeServiceRequest", &request).await.unwrap();
+    assert!(response.is_success(), "{response:?}");
+}
+
+async fn subscriber(cluster: &Cluster, token: &str) -> GrpcClient {
+    let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
+    subscribe(&mut client, token).await;
+    client
+}
+
+/// Acknowledges pushes, so that the server has no other reason to close the connection, until it closes.
+async fn wait_for_close(mut client: GrpcClient, deadline: Duration) {
+    within("the connection to close", deadline, async {
+        while let Ok(Some(push)) = client.next().await {
+            drop(client.acknowledge(&push).await);
+        }
+    })
+    .await;
 }
 
 /// Checks 36 and 37.
 #[tokio::test]
-async fn users_of_a_directory_log_in() {
-    let root = match unpacked().await {
-        Ok(root) => root,
-        Err(why) => return println!("SKIP users of a directory: {why}"),
-    };
-    let slapd = Slapd::start(&root, "server").await;
+async fn login_checks_password_and_applies_role_mappings() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
     for url in [&slapd.secure, &slapd.plain] {
-        let cluster = slapd.cluster(url).await;
-        let client = cluster.client(0);
-        let (status, token) = log_in(client, "ada", "her%20own").await;
-        assert_eq!(status, 200, "{url}");
-        let path = "/nacos/v1/cs/configs?dataId=a&group=g&tenant=";
+        let cluster = slapd.node(&[("--ldap-url", url)], OPS_MAPPING).await;
+        let password_file = slapd.write("bob", "local");
+        operate(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
+        let token = token(&cluster, "ada").await;
         let write = async |namespace: &str, headers: &[(&str, &str)]| {
-            let path = format!("{path}{namespace}&content=x");
-            client.call_with("POST", &path, headers).await.unwrap().status
+            let path =
+                format!("/nacos/v1/cs/configs?dataId=a&group=g&content=x&tenant={namespace}");
+            cluster.client(0).call_with("POST", &path, headers).await.unwrap().status
         };
         assert_eq!(write("dev", &[("accessToken", &token)]).await, 200);
         assert_eq!(write("prod", &[("accessToken", &token)]).await, 403);
-        let login = [("username", "ada"), ("password", "her own")];
-        assert_eq!(write("dev", &login).await, 200, "without a token");
+        assert_eq!(write("dev", &[("username", "ada"), ("password", "secret")]).await, 200);
         for (name, password) in [
             ("ada", "nacos"),
             ("ada", ""),
             ("ada", "%20"),
-            ("ADA", "her%20own"),
-            ("a*", "her%20own"),
-            ("ada)(uid=*", "her%20own"),
-            ("nobody", "her%20own"),
-            // He has a password here, which is the one that counts.
-            ("bob", "his%20own"),
+            ("a*", "secret"),
+            ("ada)(uid=*", "secret"),
+            ("nobody", "secret"),
+            // A local user takes precedence.
+            ("bob", "secret"),
         ] {
-            assert_eq!(log_in(client, name, password).await.0, 403, "{name} {password}");
+            assert_eq!(log_in(&cluster, name, password).await, None, "{name} {password}");
         }
-        assert_eq!(log_in(client, "bob", "local").await.0, 200);
-        operate(&cluster, "issuer remove ops").await;
+        assert!(log_in(&cluster, "bob", "local").await.is_some());
+        operate(&cluster, &["issuer", "remove", "dev"]).await;
         assert_eq!(write("dev", &[("accessToken", &token)]).await, 403);
     }
-    let cluster = slapd.cluster(&slapd.plain).await;
-    let (_, token) = log_in(cluster.client(0), "ada", "her%20own").await;
-    let read = async || {
-        let path = format!("/nacos/v1/cs/configs?dataId=a&group=g&tenant=dev&accessToken={token}");
-        cluster.client(0).call("GET", &path).await.unwrap().status
-    };
-    assert_eq!(read().await, 404);
-    slapd.remove("uid=ada,ou=people").await;
-    wait_until("the end of her token", READY, async || (read().await == 403).then_some(())).await;
-    // Their certificates are of another name, and of an authority that nobody has named.
-    let other = Slapd::start(&root, "other").await;
-    for (slapd, url) in [(&slapd, elsewhere(&slapd.secure)), (&other, other.secure.clone())] {
-        let cluster = slapd.cluster(&url).await;
-        assert_eq!(log_in(cluster.client(0), "ada", "her%20own").await.0, 403, "{url}");
-        assert!(cluster.nodes()[0].log().contains("this directory is not trusted"));
+}
+
+#[tokio::test]
+async fn deleted_user_loses_access() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    let cluster = slapd.node(&[], OPS_MAPPING).await;
+    let token = token(&cluster, "ada").await;
+    assert!(can_read(&cluster, &token, "dev").await);
+    slapd.delete(ADA).await;
+    wait_for_access(&cluster, &token, "dev", false).await;
+}
+
+#[tokio::test]
+async fn locked_or_disabled_account_loses_tokens_connections_and_logins() {
+    let now = run(Command::new("date").args(["-u", "+%Y%m%d%H%M%SZ"])).await.unwrap().stdout;
+    let now = String::from_utf8(now).unwrap();
+    // The attribute, a value that permits access, and a value that denies it.
+    let cases: [(&str, &[&str], &str); 9] = [
+        ("pwdAccountLockedTime", &[], "000001010000Z"),
+        ("pwdAccountLockedTime", &[], now.trim()),
+        ("pwdEndTime", &["20990101000000Z"], "20010101000000Z"),
+        ("userAccountControl", &["66048"], "66050"),
+        ("msDS-User-Account-Control-Computed", &["0"], "16"),
+        ("msDS-UserAccountDisabled", &["FALSE"], "TRUE"),
+        ("accountExpires", &["9223372036854775807"], "132000000000000000"),
+        ("nsAccountLock", &["false"], "true"),
+        ("accountUnlockTime", &["20010101000000Z"], "20990101000000Z"),
+    ];
+    let entries = (0..cases.len()).map(|at| user(&format!("u{at}")));
+    let entries: Vec<_> = entries.map(|it| it + "objectClass: extensibleObject\n").collect();
+    let slapd = Slapd::start(&entries).await;
+    let cluster = slapd.node(&[], &[("dev", "sub=u*")]).await;
+    let mut sessions = Vec::new();
+    for (at, (attribute, permitting, denying)) in cases.into_iter().enumerate() {
+        let (name, dn) = (format!("u{at}"), format!("uid=u{at},ou=people"));
+        slapd.replace(&dn, attribute, permitting).await;
+        let token = token(&cluster, &name).await;
+        let connection = subscriber(&cluster, &token).await;
+        slapd.replace(&dn, attribute, &[denying]).await;
+        sessions.push((name, dn, token, connection));
+    }
+    let mut tokens = Vec::new();
+    for (name, dn, token, connection) in sessions {
+        wait_for_access(&cluster, &token, "dev", false).await;
+        wait_for_close(connection, READY).await;
+        wait_until(&format!("{name}'s login to fail"), READY, async || {
+            log_in(&cluster, &name, "secret").await.is_none().then_some(())
+        })
+        .await;
+        tokens.push((dn, token));
+    }
+    for ((dn, _), (attribute, permitting, _)) in tokens.iter().zip(cases) {
+        slapd.replace(dn, attribute, permitting).await;
+    }
+    for (_, token) in &tokens {
+        wait_for_access(&cluster, token, "dev", true).await;
+    }
+}
+
+#[tokio::test]
+async fn login_succeeds_after_temporary_lockout_has_ended() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    slapd.replace(ADA, "pwdAccountLockedTime", &["20010101000000Z"]).await;
+    let cluster = slapd.node(&[], OPS_MAPPING).await;
+    let token = token(&cluster, "ada").await;
+    assert!(can_read(&cluster, &token, "dev").await);
+}
+
+#[tokio::test]
+async fn restarted_node_rechecks_token_on_first_use() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    let mut cluster = slapd.node(&[("--ldap-ask-every", "24h")], OPS_MAPPING).await;
+    let token = token(&cluster, "ada").await;
+    cluster.node(0).stop().await;
+    slapd.replace(ADA, "pwdAccountLockedTime", &["000001010000Z"]).await;
+    cluster.node(0).start();
+    cluster.ready().await;
+    wait_for_access(&cluster, &token, "dev", false).await;
+    slapd.replace(ADA, "pwdAccountLockedTime", &[]).await;
+    wait_for_access(&cluster, &token, "dev", true).await;
+}
+
+#[tokio::test]
+#[ignore = "long: waits for a token to expire"]
+async fn connection_closes_when_its_latest_token_expires() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    let mut cluster = slapd.node(&[], OPS_MAPPING).await;
+    let lasting = token(&cluster, "ada").await;
+    cluster.node(0).stop().await;
+    cluster.node(0).set_flag("--token-ttl", "60s");
+    cluster.node(0).start();
+    cluster.ready().await;
+    let mut refreshed = subscriber(&cluster, &token(&cluster, "ada").await).await;
+    subscribe(&mut refreshed, &lasting).await;
+    let expiring = token(&cluster, "ada").await;
+    let idle = subscriber(&cluster, &expiring).await;
+    tokio::select! {
+        () = wait_for_close(idle, READY * 3) => {}
+        push = refreshed.pushed("NoSuchRequest") => panic!("closed despite a valid token: {push:?}"),
+    }
+    assert!(!can_read(&cluster, &expiring, "dev").await);
+    subscribe(&mut refreshed, &lasting).await;
+}
+
+/// Returns the entries of two groups named `ops`: ada is in the real one, eve in the other, and max in both.
+fn groups_with_same_name() -> Vec<String> {
+    let (eve, max) = ("uid=eve,ou=people", "uid=max,ou=people");
+    vec![
+        user("ada"),
+        user("eve"),
+        user("max"),
+        group(OPS, &[ADA, max]),
+        group("cn=ops,ou=projects", &[eve, max]),
+        // This group's name is the real group's DN.
+        group(r"cn=cn\=ops\,ou\=groups\,dc\=example\,dc\=org,ou=projects", &[eve]),
+    ]
+}
+
+#[tokio::test]
+async fn ambiguous_group_name_grants_no_role() {
+    let slapd = Slapd::start(&groups_with_same_name()).await;
+    let cluster = slapd.node(&[], OPS_MAPPING).await;
+    assert_eq!(log_in(&cluster, "eve", "secret").await, None);
+    wait_for_log(&cluster, "ambiguous LDAP group name").await;
+    wait_for_log(&cluster, &format!("{OPS},{SUFFIX}")).await;
+    assert!(can_read(&cluster, &token(&cluster, "max").await, "dev").await);
+}
+
+#[tokio::test]
+async fn group_base_restricts_group_names() {
+    let slapd = Slapd::start(&groups_with_same_name()).await;
+    let base = format!("ou=groups,{SUFFIX}");
+    let cluster = slapd.node(&[("--ldap-group-base", &base)], OPS_MAPPING).await;
+    assert!(can_read(&cluster, &token(&cluster, "ada").await, "dev").await);
+    assert_eq!(log_in(&cluster, "eve", "secret").await, None);
+}
+
+#[tokio::test]
+async fn group_dn_matches_only_that_group() {
+    let slapd = Slapd::start(&groups_with_same_name()).await;
+    let mappings = [
+        ("dev", "groups=CN=Ops, OU=Groups, DC=example, DC=org"),
+        ("test", "groups=cn=ops,ou=groups,dc=example,dc=org"),
+        ("play", "groups=cn=*,ou=projects,dc=example,dc=org"),
+    ];
+    let cluster = slapd.node(&[], &mappings).await;
+    let (ada, eve) = (token(&cluster, "ada").await, token(&cluster, "eve").await);
+    for (namespace, is_for_ada) in [("dev", true), ("test", true), ("play", false)] {
+        assert_eq!(can_read(&cluster, &ada, namespace).await, is_for_ada, "{namespace}");
+        assert_eq!(can_read(&cluster, &eve, namespace).await, !is_for_ada, "{namespace}");
+    }
+    slapd.delete(OPS).await;
+    wait_for_access(&cluster, &ada, "dev", false).await;
+}
+
+#[tokio::test]
+async fn nested_groups_resolve_to_configured_depth_despite_cycles() {
+    let [g0, g1, g2, g3] = [0, 1, 2, 3].map(|level| format!("cn=g{level},ou=groups"));
+    let posix = format!(
+        "dn: cn=posix,ou=groups,{SUFFIX}\nobjectClass: posixGroup\ngidNumber: 7\nmemberUid: ada\n"
+    );
+    let entries = [
+        user("ada"),
+        group(&g0, &[ADA, &g1]),
+        group(&g1, &[&g0, &g1]),
+        group(&g2, &[&g1]),
+        group(&g3, &[&g2]),
+        posix,
+    ];
+    let slapd = Slapd::start(&entries).await;
+    let mappings = [("own", "groups=posix"), ("two", "groups=g2"), ("three", "groups=g3")];
+    for (depth, expected) in
+        [(None, [true, false, false]), (Some("2"), [true, true, false]), (Some("16"), [true; 3])]
+    {
+        let flags = depth.map(|depth| ("--ldap-nested-group-depth", depth));
+        let cluster = slapd.node(flags.as_slice(), &mappings).await;
+        let token = token(&cluster, "ADA").await;
+        for ((namespace, _), expected) in mappings.into_iter().zip(expected) {
+            assert_eq!(
+                can_read(&cluster, &token, namespace).await,
+                expected,
+                "{depth:?} {namespace}"
+            );
+        }
+        if depth == Some("16") {
+            slapd.delete(&g1).await;
+            wait_for_access(&cluster, &token, "three", false).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn truncated_search_does_not_hide_duplicate_group_name() {
+    let mut entries = vec![user("eve")];
+    for name in ["a", "b", "ops"] {
+        entries.push(group(&format!("cn={name},ou=projects"), &["uid=eve,ou=people"]));
+    }
+    entries.push(group(OPS, &[ADA]));
+    let slapd = Slapd::start_with(&entries, &fixture("server"), "sizelimit 3").await;
+    let cluster = slapd.node(&[], &[("dev", "groups=ops"), ("own", "groups=a")]).await;
+    let token = token(&cluster, "eve").await;
+    assert!(can_read(&cluster, &token, "own").await);
+    assert!(!can_read(&cluster, &token, "dev").await);
+}
+
+#[tokio::test]
+async fn every_login_spelling_yields_same_user() {
+    let twin = user("twin").replace("twin,ou=people", "twin,ou=projects").replace("twin@", "t2@");
+    let entries = [user("ada") + "uid: a.lovelace\n", user("bob"), user("twin"), twin];
+    let slapd = Slapd::start(&entries).await;
+    let flags = [("--ldap-filter", "(|(mail={})(uid={}))")];
+    let cluster = slapd.node(&flags, &[("dev", "sub=ada"), ("all", "sub=*")]).await;
+    let password_file = slapd.write("bob", "local");
+    operate(&cluster, &["user", "add", "bob", "--password-file", &password_file]).await;
+    operate(&cluster, &["user", "disable", "bob"]).await;
+    // A disabled local user blocks the LDAP user. Two entries have the user name `twin`.
+    for login in ["bob@example.org", "bob", "BOB", "bob%20", "t2@example.org"] {
+        assert_eq!(log_in(&cluster, login, "secret").await, None, "{login}");
+    }
+    for login in ["ada", "ADA", "Ada@example.org", "a.lovelace"] {
+        assert!(can_read(&cluster, &token(&cluster, login).await, "dev").await, "{login}");
+        assert_eq!(log_in(&cluster, login, "secret").await.unwrap()["username"], "ada");
+    }
+}
+
+#[tokio::test]
+async fn user_attribute_may_differ_from_login_attribute() {
+    let slapd = Slapd::start(&ada_and_bob()).await;
+    let flags = [("--ldap-filter", "(mail={})"), ("--ldap-user-attribute", "userid")];
+    let cluster = slapd.node(&flags, &[("dev", "sub=ada"), ("test", "sub=bob")]).await;
+    assert_eq!(log_in(&cluster, "ada", "secret").await, None);
+    let ada = token(&cluster, "ada@example.org").await;
+    let bob = token(&cluster, "bob@example.org").await;
+    assert!(can_read(&cluster, &ada, "dev").await && can_read(&cluster, &bob, "test").await);
+    // Users are rechecked in alphabetical order, so ada has passed a recheck when bob is revoked.
+    slapd.delete("uid=bob,ou=people").await;
+    wait_for_access(&cluster, &bob, "test", false).await;
+    assert!(can_read(&cluster, &ada, "dev").await);
+}
+
+#[tokio::test]
+async fn bind_password_is_reloaded_without_restart() {
+    let slapd = Slapd::start(&[user("ada"), user("bob")]).await;
+    let cluster = slapd.node(&[], &[("dev", "sub=*")]).await;
+    slapd.replace("cn=reader", "userPassword", &["rotated"]).await;
+    slapd.write("bind-password", "rotated\n");
+    token(&cluster, "ada").await;
+    slapd.write("bind-password", "");
+    token(&cluster, "bob").await;
+    wait_for_log(&cluster, "using the previous password").await;
+}
+
+#[tokio::test]
+async fn start_tls_accepts_self_signed_certificate_from_ca_file() {
+    let home = tempfile::tempdir().unwrap();
+    let mut openssl = Command::new("openssl");
+    openssl.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=localhost"]);
+    openssl.args(["-addext", "subjectAltName=DNS:localhost", "-keyout", "self.key"]);
+    run(openssl.args(["-out", "self.pem"]).current_dir(&home)).await.unwrap();
+    let certificate = format!("{}/self", home.path().display());
+    // This server rejects every request on a connection without TLS.
+    let slapd = Slapd::start_with(&ada_and_bob(), &certificate, "security tls=1").await;
+    // StartTLS is skipped only for loopback addresses and for "localhost" in lowercase.
+    let url = slapd.plain.replace("127.0.0.1", "LOCALHOST");
+    let ca_file = format!("{certificate}.pem");
+    let flags = [("--ldap-url", url.as_str()), ("--issuer-ca-file", ca_file.as_str())];
+    let cluster = slapd.node(&flags, OPS_MAPPING).await;
+    assert!(can_read(&cluster, &token(&cluster, "ada").await, "dev").await);
+}
+
+#[tokio::test]
+async fn rejected_server_certificate_fails_login_and_is_explained() {
+    let trusted = Slapd::start(&ada_and_bob()).await;
+    let other = Slapd::start_with(&ada_and_bob(), &fixture("other"), "").await;
+    for (slapd, url, reason) in [
+        (&trusted, trusted.wrong_name.clone(), r#"not valid for host name "127.0.0.3""#),
+        (&other, other.secure.clone(), "unknown CA"),
+        (&other, other.plain.replace("127.0.0.1", "LOCALHOST"), "unknown CA"),
+    ] {
+        let cluster = slapd.node(&[("--ldap-url", &url)], OPS_MAPPING).await;
+        assert_eq!(log_in(&cluster, "ada", "secret").await, None, "{url}");
+        wait_for_log(&cluster, reason).await;
     }
 }

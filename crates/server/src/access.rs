@@ -8,6 +8,7 @@
 mod caller;
 mod credential;
 mod directory;
+mod dn;
 pub(crate) mod issuers;
 mod known;
 mod last;
@@ -37,7 +38,7 @@ use rustls::pki_types::CertificateDer;
 use subtle::ConstantTimeEq;
 
 pub(crate) use self::caller::{Caller, Denied, LONGEST_WRITER, Need, Origin, Session};
-pub(crate) use self::directory::DirectorySettings;
+pub(crate) use self::directory::{BindAccount, DirectorySettings};
 pub(crate) use self::issuers::browser::{ClientSecrets, IssuerLogin, NoLogin, Returned};
 pub(crate) use self::issuers::refresh::{Later, Silences};
 pub(crate) use self::last::LastCaller;
@@ -342,10 +343,10 @@ impl Access {
         Ok(session)
     }
 
-    /// A caller as the rights are now, for what is open longer than a request.
+    /// Reauthorizes the caller of a connection or long poll with the current permissions.
     ///
     /// # Errors
-    /// Who it was is nobody any more.
+    /// The caller's credential is revoked or has expired.
     pub(crate) fn renewed(&self, caller: &Caller, origin: Origin<'_>) -> Result<Caller, Gone> {
         if self.stance() == Stance::Open {
             return Ok(Caller::anybody());
@@ -359,9 +360,14 @@ impl Access {
         let judgement = match (&*held.user, &*held.credential) {
             (_, "") => Ok(Arc::clone(held)),
             ("", _) => Ok(self.reserved(ANONYMOUS)),
-            (user, id) => self.remembered((&format!("{user}\u{2}{id}"), false), |view| {
-                self.of_credential(view, user, id, u64::MAX)
-            }),
+            (user, id) => {
+                // Local credentials are checked against the replicated state. An LDAP or OIDC login is not
+                // stored there, so it ends with its token.
+                let until = if id.starts_with('{') { held.until } else { u64::MAX };
+                self.remembered((&format!("{user}\u{2}{id}\u{2}{until}"), false), |view| {
+                    self.of_credential(view, user, id, until)
+                })
+            }
         };
         // What was remembered of it may have ended since.
         let now = clock::unix_ms() / 1000;

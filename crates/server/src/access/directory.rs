@@ -1,320 +1,313 @@
-//! Users of a directory: whoever has no password here is looked up over LDAP, and binds there with the one that
-//! was given. None is kept; what was found out is remembered for a few minutes.
+//! LDAP authentication. A login name without a local user is searched for on the LDAP server, and the password
+//! is verified by binding as that user. Passwords are not stored; results are cached for a few minutes.
 
+mod account;
+mod search;
+mod settings;
 mod tokens;
 
-use std::collections::HashMap;
-use std::fmt;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ldap3::adapters::EntriesOnly;
-use ldap3::{
-    Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, SearchOptions,
-    ldap_escape,
-};
+use ldap3::{LdapConnAsync, LdapConnSettings, LdapError};
 use parking_lot::Mutex;
 use quorate_core::store::State;
-use rustls::ClientConfig;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use self::tokens::DirectoryTokens;
-use super::issuers::{GROUPS, IssuerClaims};
+pub(crate) use self::settings::{BindAccount, DirectorySettings};
+pub(super) use self::tokens::user_name;
+
+use self::account::AccountStatus;
+use self::search::{DirectoryError, Membership, Searcher};
+use self::tokens::{DirectoryTokens, TokenSubject};
+use super::dn::{is_dn, normalize};
+use super::issuers::{DIRECTORY, GROUPS};
 use super::passwords::Tag;
 use super::{Access, Busy, records};
 use crate::text::pattern::covers;
+use crate::tls::explain_handshake_error;
 
-/// For all that is asked of a directory about one login: clients give up after three seconds.
-const PATIENCE: Duration = Duration::from_millis(2500);
-/// Logins that ask at one time. More are to come back.
-const ASKING: usize = 32;
-/// Of look-ups one after the other, before the directory counts as silent.
-const MOST_FAILURES: usize = 2;
-/// Answers that are remembered, and for how long.
-const REMEMBERED: usize = 20_000;
-const WRONG_FOR: Duration = Duration::from_mins(1);
-/// Groups that are read of one user.
-const MOST_GROUPS: i32 = 1000;
-/// What a bind with a wrong password is answered (RFC 4511 §4.1.9).
-const INVALID_CREDENTIALS: u32 = 49;
-/// There are more entries than were asked for.
-const SIZE_LIMIT_EXCEEDED: u32 = 4;
+/// Time limit for all LDAP requests about one user. Nacos clients give up on a login after three seconds.
+const TIMEOUT: Duration = Duration::from_millis(2500);
+/// Maximum number of concurrent logins. Further clients are told to retry.
+const MAX_CONCURRENT_LOGINS: usize = 32;
+/// Consecutive failed lookups that a round of rechecks tolerates.
+const MAX_FAILURES: usize = 2;
+/// Maximum number of cached login results.
+const MAX_CACHED: usize = 20_000;
+/// How long a rejected login is cached.
+const REJECTION_TTL: Duration = Duration::from_mins(1);
+/// Bind result codes that reject the user (RFC 4511 section 4.1.9): `invalidCredentials`, and the
+/// `constraintViolation` and `unwillingToPerform` that 389 Directory Server returns for locked accounts.
+const BIND_REJECTIONS: [u32; 3] = [49, 19, 53];
 
-/// Where users are, and how they are found.
-#[derive(Clone)]
-pub(crate) struct DirectorySettings {
-    /// `ldaps://`, or `ldap://`: then TLS begins after a word, but on this machine.
-    pub(crate) url: String,
-    pub(crate) is_here: bool,
-    /// How old the last answer about a user may be.
-    pub(crate) ask_every: Duration,
-    /// The entry below which users and groups are.
-    pub(crate) base: String,
-    /// `{}` stands for the name.
-    pub(crate) filter: String,
-    /// Who looks for them, and its password; `None`: nobody in particular.
-    pub(crate) reader: Option<(String, String)>,
-    pub(crate) tls: Arc<ClientConfig>,
+/// A user whose password the LDAP server accepted.
+struct DirectoryUser {
+    name: String,
+    groups: Membership,
 }
 
-impl fmt::Debug for DirectorySettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { url, base, filter, .. } = self;
-        f.debug_struct("DirectorySettings")
-            .field("url", url)
-            .field("base", base)
-            .field("filter", filter)
-            .finish_non_exhaustive()
-    }
-}
+/// `None` means that the login was rejected.
+type LoginResult = Option<Arc<DirectoryUser>>;
 
-/// The groups of who has the right password; `None`: wrong, or nobody is called so.
-type DirectoryGroups = Option<Vec<String>>;
-
-/// See the module.
+/// The LDAP client and its caches.
 pub(super) struct Directory {
     settings: DirectorySettings,
-    remembered: Mutex<HashMap<Tag, (Instant, DirectoryGroups)>>,
+    /// Login results and when they expire.
+    cache: Mutex<HashMap<Tag, (Instant, LoginResult)>>,
     tokens: DirectoryTokens,
-    asking: Semaphore,
+    logins: Semaphore,
 }
 
 impl Directory {
     pub(super) fn new(settings: DirectorySettings) -> Self {
-        let (tokens, asking) = (DirectoryTokens::default(), Semaphore::new(ASKING));
-        Self { settings, remembered: Mutex::default(), tokens, asking }
+        let (tokens, logins) = (DirectoryTokens::default(), Semaphore::new(MAX_CONCURRENT_LOGINS));
+        Self { settings, cache: Mutex::default(), tokens, logins }
     }
 
-    fn remembered(&self, tag: &Tag) -> Option<DirectoryGroups> {
-        let remembered = self.remembered.lock();
-        let (until, found) = remembered.get(tag)?;
-        (Instant::now() < *until).then(|| found.clone())
+    fn cached(&self, tag: &Tag) -> Option<LoginResult> {
+        let cache = self.cache.lock();
+        let (until, result) = cache.get(tag)?;
+        (Instant::now() < *until).then(|| result.clone())
     }
 
-    async fn ask(&self, name: &str, password: &str) -> Result<DirectoryGroups, Busy> {
-        let _asks = self.asking.try_acquire().map_err(|_| Busy)?;
-        let asked = timeout(PATIENCE, self.find(name, password)).await;
-        match asked.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(found) => Ok(found),
-            // A certificate of another name, or of nobody known: the password stays here.
-            Err(LdapError::Io { source }) if source.kind() == std::io::ErrorKind::InvalidData => {
-                tracing::error!(error = %source, url = self.settings.url, "this directory is not trusted");
-                Ok(None)
-            }
-            Err(error) => {
-                tracing::warn!(%error, url = self.settings.url, "the directory does not answer");
-                Err(Busy)
-            }
+    async fn authenticate(&self, login: &str, password: &str) -> Result<LoginResult, Busy> {
+        let _permit = self.logins.try_acquire().map_err(|_| Busy)?;
+        let result = timeout(TIMEOUT, self.search_and_bind(login, password)).await;
+        result.unwrap_or_else(|elapsed| Err(elapsed.into())).or_else(|error| {
+            // Retrying does not help against a rejected certificate.
+            if self.log_failure(&error) { Ok(None) } else { Err(Busy) }
+        })
+    }
+
+    /// Logs a failed request, and returns whether a certificate was the cause.
+    fn log_failure(&self, error: &DirectoryError) -> bool {
+        let url = self.settings.url.as_str();
+        let reason = explain_handshake_error(error);
+        match &reason {
+            Some(reason) => tracing::error!(%reason, url, "LDAP TLS handshake failed"),
+            None => tracing::warn!(%error, url, "LDAP request failed"),
         }
+        reason.is_some()
     }
 
-    /// Does something over a connection of its own, as who may look for users.
+    /// Runs `work` on a new connection that is bound as the search account.
     async fn connected<T>(
         &self,
-        work: impl AsyncFnOnce(&mut Ldap) -> Result<T, LdapError>,
-    ) -> Result<T, LdapError> {
-        let DirectorySettings { url, is_here, tls, reader, .. } = &self.settings;
-        let settings = LdapConnSettings::new().set_conn_timeout(PATIENCE);
+        work: impl AsyncFnOnce(Searcher<'_>) -> Result<T, DirectoryError>,
+    ) -> Result<T, DirectoryError> {
+        let DirectorySettings { url, is_here, tls, bind, .. } = &self.settings;
+        let settings = LdapConnSettings::new().set_conn_timeout(TIMEOUT);
         let settings = settings.set_starttls(!is_here).set_config(Arc::clone(tls));
         let (connection, mut ldap) = LdapConnAsync::with_settings(settings, url).await?;
         let working = async {
-            if let Some((reader, its_password)) = reader {
-                ldap.with_timeout(PATIENCE).simple_bind(reader, its_password).await?.success()?;
+            if let Some(account) = bind {
+                let password = account.password().await;
+                let bound = ldap.with_timeout(TIMEOUT).simple_bind(&account.dn, &password).await?;
+                bound.success().map_err(|source| DirectoryError::Bind {
+                    dn: account.dn.clone(),
+                    source: Box::new(source),
+                })?;
             }
-            work(&mut ldap).await
+            work(Searcher { ldap: ldap.clone(), settings: &self.settings }).await
         };
-        // The connection is driven until the answer is there.
         tokio::select! {
             done = working => done,
-            ended = connection.drive() => Err(ended.err().unwrap_or(LdapError::EndOfStream)),
+            ended = connection.drive() => Err(ended.err().unwrap_or(LdapError::EndOfStream).into()),
         }
     }
 
-    async fn find(&self, name: &str, password: &str) -> Result<DirectoryGroups, LdapError> {
-        self.connected(async |ldap| {
-            let Some((dn, groups)) = self.look_up(ldap, name).await? else { return Ok(None) };
-            let bound = ldap.simple_bind(&dn, password).await?;
-            if bound.rc == INVALID_CREDENTIALS {
+    async fn search_and_bind(
+        &self,
+        login: &str,
+        password: &str,
+    ) -> Result<LoginResult, DirectoryError> {
+        self.connected(async |mut searcher| {
+            let Some(user) = searcher.user_by_login(login).await? else { return Ok(None) };
+            if let AccountStatus::Disabled(attribute) = user.status {
+                tracing::debug!(dn = user.dn, attribute, "LDAP account is locked or disabled");
+                return Ok(None);
+            }
+            // The bind replaces the search account's identity, so it comes last.
+            let groups = searcher.groups(&user).await?;
+            let bound = searcher.ldap.simple_bind(&user.dn, password).await?;
+            if BIND_REJECTIONS.contains(&bound.rc) {
+                tracing::debug!(dn = user.dn, result = %bound, "LDAP bind rejected");
                 return Ok(None);
             }
             bound.success()?;
-            Ok(Some(groups))
+            Ok(Some(Arc::new(DirectoryUser { name: user.name, groups })))
         })
         .await
     }
 
-    /// How often it has taken something back, or given it again.
+    /// Returns a counter that grows whenever a credential is revoked or restored.
     pub(super) fn changes(&self) -> u64 {
         self.tokens.changes()
     }
 
-    /// Looks those up again who have come with a token.
+    /// Rechecks the users of tokens, periodically and on request.
     async fn follow(&self) {
+        let mut rounds = interval(self.settings.ask_every);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            sleep(self.settings.ask_every).await;
-            let names = self.tokens.names();
-            if names.is_empty() {
-                continue;
+            let subjects = tokio::select! {
+                _ = rounds.tick() => self.tokens.subjects(),
+                subjects = self.tokens.early_subjects() => subjects,
+            };
+            // Tokens keep their state while the server is unavailable.
+            if !subjects.is_empty()
+                && let Err(error) = self.recheck(&subjects).await
+            {
+                self.log_failure(&error);
             }
-            let asked = self.connected(async |ldap| {
-                let mut failures = 0;
-                for name in &names {
-                    let found = timeout(PATIENCE, self.look_up(ldap, name)).await;
-                    match found.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                        Ok(found) => {
-                            failures = 0;
-                            self.tokens.note(name, found.as_ref().map(|(_, groups)| &**groups));
-                        }
-                        // The next may be found all the same.
-                        Err(error) if failures < MOST_FAILURES => {
-                            tracing::debug!(%error, name, "a user of the directory was not looked up");
-                            failures += 1;
-                        }
-                        Err(error) => return Err(error),
+        }
+    }
+
+    async fn recheck(&self, subjects: &BTreeSet<TokenSubject>) -> Result<(), DirectoryError> {
+        self.connected(async |mut searcher| {
+            let mut failures = 0;
+            for subject in subjects {
+                let found = timeout(TIMEOUT, current_groups(&mut searcher, subject)).await;
+                match found.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                    Ok(groups) => {
+                        failures = 0;
+                        self.tokens.update(subject, groups.as_ref());
                     }
+                    // One user's failure must not keep the others from being rechecked.
+                    Err(error) if failures < MAX_FAILURES => {
+                        tracing::warn!(%error, ?subject, "LDAP user could not be rechecked");
+                        failures += 1;
+                    }
+                    Err(error) => return Err(error),
                 }
-                Ok(())
-            });
-            // Who was there stays until it says something else.
-            if let Err(error) = asked.await {
-                tracing::warn!(%error, url = self.settings.url, "the directory does not answer");
             }
-        }
-    }
-
-    /// The name of a user's entry, and its groups; `None`: nobody is called so.
-    async fn look_up(
-        &self,
-        ldap: &mut Ldap,
-        name: &str,
-    ) -> Result<Option<(String, Vec<String>)>, LdapError> {
-        let filter = &self.settings.filter;
-        let wanted = filter.replace("{}", &ldap_escape(name));
-        let mut users = self.search(ldap, &wanted, compared(filter), 2).await?;
-        let (Some(user), true) = (users.pop(), users.is_empty()) else { return Ok(None) };
-        // Directories pass over case and spaces, by which a user here would not keep this one out.
-        if !user.attrs.values().flatten().any(|written| written == name) {
-            return Ok(None);
-        }
-        let (dn, name) = (ldap_escape(&*user.dn), ldap_escape(name));
-        let of_groups = format!("(|(member={dn})(uniqueMember={dn})(memberUid={name}))");
-        let groups = self.search(ldap, &of_groups, vec!["cn"], MOST_GROUPS).await?;
-        let names = groups.into_iter().filter_map(|mut group| group.attrs.remove("cn"));
-        Ok(Some((user.dn, names.flatten().collect())))
-    }
-
-    /// Entries below the base, with these attributes. The directory may name other servers: nobody goes there.
-    async fn search(
-        &self,
-        ldap: &mut Ldap,
-        filter: &str,
-        attributes: Vec<&str>,
-        most: i32,
-    ) -> Result<Vec<SearchEntry>, LdapError> {
-        let (base, scope) = (&self.settings.base, Scope::Subtree);
-        ldap.with_search_options(SearchOptions::new().sizelimit(most));
-        let adapter = EntriesOnly::new();
-        let mut found =
-            ldap.streaming_search_with(adapter, base, scope, filter, attributes).await?;
-        let mut entries = Vec::new();
-        while let Some(entry) = found.next().await? {
-            // The library panics upon what it cannot read.
-            let read = std::panic::catch_unwind(AssertUnwindSafe(|| SearchEntry::construct(entry)));
-            entries.push(read.map_err(|_| LdapError::EndOfStream)?);
-        }
-        let ended = found.finish().await;
-        if ended.rc == SIZE_LIMIT_EXCEEDED { Ok(entries) } else { ended.success().map(|_| entries) }
+            Ok(())
+        })
+        .await
     }
 }
 
-/// The attributes that a filter compares with a name.
-fn compared(filter: &str) -> Vec<&str> {
-    let mut parts: Vec<_> = filter.split("={}").collect();
-    parts.pop();
-    parts.into_iter().filter_map(|before| before.rsplit('(').next()).collect()
+/// Returns the groups of a token's user, or `None` if the user is deleted, locked or disabled.
+async fn current_groups(
+    searcher: &mut Searcher<'_>,
+    subject: &TokenSubject,
+) -> Result<Option<Membership>, DirectoryError> {
+    let user = match subject {
+        TokenSubject::Name(name) => searcher.user_by_name(name).await?,
+        TokenSubject::Login(login) => searcher.user_by_login(login).await?,
+    };
+    match user.filter(|user| user.status == AccountStatus::Active) {
+        Some(user) => searcher.groups(&user).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// The group patterns of the LDAP role mappings.
+struct GroupPatterns {
+    names: Vec<String>,
+    /// Normalized.
+    dns: Vec<String>,
+}
+
+impl GroupPatterns {
+    fn read(state: &State) -> Self {
+        let mappings = records::issuers(state).map(|(_, mapping, _)| mapping);
+        let patterns =
+            mappings.filter(|it| it.url == DIRECTORY).filter_map(|mut it| it.claims.remove(GROUPS));
+        let (dns, names): (Vec<String>, Vec<String>) = patterns.partition(|it| is_dn(it));
+        Self { names, dns: dns.iter().map(|it| normalize(it)).collect() }
+    }
+}
+
+fn is_mapped(patterns: &[String], group: &str) -> bool {
+    patterns.iter().any(|pattern| covers(pattern, group))
 }
 
 impl Access {
-    /// Looks users of the directory up again while their tokens count.
+    /// Rechecks LDAP users who hold tokens, for as long as the server runs.
     pub(crate) async fn follow_directory(&self) {
         if let Some(directory) = &self.directory {
             directory.follow().await;
         }
     }
 
-    /// Whether the directory has taken back what a credential says of its user.
+    /// Returns whether a credential belongs to an LDAP user who is deleted, locked, disabled or no longer in
+    /// one of its groups.
     pub(super) fn is_taken_back(&self, credential: &str) -> bool {
         let directory = self.directory.as_ref().filter(|_| credential.starts_with('{'));
-        directory.is_some_and(|directory| directory.tokens.are_over(credential))
+        directory.is_some_and(|directory| directory.tokens.is_revoked(credential))
     }
 
-    /// What takes the place of a credential of who is known in the directory; `None`: it has to be asked.
+    /// Returns the credential for a cached LDAP login, `Some(None)` for a cached rejection, and `None` if the
+    /// server must be queried.
     pub(super) fn credential_there(
         &self,
         state: &State,
-        name: &str,
+        login: &str,
         password: &str,
     ) -> Option<Option<String>> {
-        let found = self.directory.as_ref()?.remembered(&self.passwords.tag(name, password, ""))?;
-        // Of some hundred groups few have a role, and tokens carry them.
-        let patterns: Vec<_> =
-            records::issuers(state).filter_map(|(_, mut it, _)| it.claims.remove(GROUPS)).collect();
-        Some(found.map(|mut groups| {
-            groups.retain(|group| patterns.iter().any(|pattern| covers(pattern, group)));
-            IssuerClaims::in_directory(name, &groups).credential()
+        let result = self.directory.as_ref()?.cached(&self.passwords.tag(login, password, ""))?;
+        Some(result.map(|user| {
+            // A user can be in hundreds of groups, so tokens carry only those that have a role.
+            let (patterns, groups) = (GroupPatterns::read(state), &user.groups);
+            let names: Vec<_> =
+                groups.names.iter().filter(|it| is_mapped(&patterns.names, it)).collect();
+            let dns: Vec<_> = groups.dns.iter().filter(|it| is_mapped(&patterns.dns, it)).collect();
+            tokens::credential(&user.name, &names, &dns)
         }))
     }
 
-    /// Asks the directory about who has no password here. What it said is remembered.
+    /// Authenticates a login with the LDAP server and caches the result.
     pub(super) async fn ask_directory(
         &self,
         directory: &Directory,
-        (name, from): (&str, IpAddr),
+        (login, from): (&str, IpAddr),
         password: &str,
     ) -> Result<(), Busy> {
-        let tag = self.passwords.tag(name, password, "");
-        // Directories take an empty password for a question without one, and say yes.
-        if password.is_empty() || directory.remembered(&tag).is_some() {
+        let tag = self.passwords.tag(login, password, "");
+        // A bind with an empty password is anonymous and succeeds.
+        if password.is_empty() || directory.cached(&tag).is_some() {
             return Ok(());
         }
-        if self.passwords.guesses_too_much(name, from) {
+        // LDAP ignores case and extra spaces, so these spellings share one limit on guesses.
+        let folded = login.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
+        if self.passwords.guesses_too_much(&folded, from) {
             sleep(Duration::from_secs(1)).await;
             return Ok(());
         }
-        let found = directory.ask(name, password).await?;
-        if found.is_none() {
-            self.passwords.note_guess(name, from, tag);
+        let result = directory.authenticate(login, password).await?;
+        let ttl = if let Some(user) = &result {
+            directory.tokens.update(&TokenSubject::Name(user.name.clone()), Some(&user.groups));
+            self.warn_about_ambiguous_groups(user);
+            directory.settings.ask_every
+        } else {
+            self.passwords.note_guess(&folded, from, tag);
+            REJECTION_TTL
+        };
+        let mut cache = directory.cache.lock();
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
         }
-        let right_for = directory.settings.ask_every;
-        let until = Instant::now() + if found.is_some() { right_for } else { WRONG_FOR };
-        // Whoever was removed before is there again.
-        if let Some(groups) = &found {
-            directory.tokens.note(name, Some(groups));
-        }
-        let mut remembered = directory.remembered.lock();
-        if remembered.len() >= REMEMBERED {
-            remembered.clear();
-        }
-        remembered.insert(tag, (until, found));
+        cache.insert(tag, (Instant::now() + ttl, result));
         Ok(())
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn filters_name_what_they_compare() {
-        for (filter, want) in [
-            ("(uid={})", &["uid"][..]),
-            ("(&(objectClass=person)(|(uid={})(mail={})))", &["uid", "mail"]),
-            ("(objectClass=person)", &[]),
-        ] {
-            assert_eq!(compared(filter), want, "{filter}");
+    /// Logs each role mapping by name that does not apply to a user because several groups have that name.
+    fn warn_about_ambiguous_groups(&self, user: &DirectoryUser) {
+        let patterns = self.node.store().look(GroupPatterns::read);
+        for (group, other) in &user.groups.ambiguous {
+            if is_mapped(&patterns.names, group) {
+                tracing::warn!(
+                    user = user.name,
+                    group,
+                    other,
+                    "ambiguous LDAP group name grants no role; map the group by DN or set ldap_group_base"
+                );
+            }
         }
     }
 }

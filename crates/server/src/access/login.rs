@@ -9,7 +9,7 @@ use quorate_core::store::State;
 
 use super::records::{self, Salts, User};
 use super::tokens::{self, Claims, SigningKey};
-use super::{Access, Busy, Judgement, NO_TOKEN, NOBODY};
+use super::{Access, Busy, Judgement, NO_TOKEN, NOBODY, directory};
 use crate::clock;
 
 /// What a request says to prove who asks.
@@ -116,7 +116,8 @@ impl Access {
         self.passwords.check((name, from), password, &hashes).await.map(drop)
     }
 
-    /// Logs somebody in; `None` when name or password are wrong.
+    /// Logs a user in and returns the user name, which for an LDAP user can differ from `name`. Returns `None`
+    /// if the name or password is wrong.
     ///
     /// # Errors
     /// [`Busy`].
@@ -125,7 +126,7 @@ impl Access {
         name: &str,
         password: &str,
         from: IpAddr,
-    ) -> Result<Option<LoggedIn>, Busy> {
+    ) -> Result<Option<(String, LoggedIn)>, Busy> {
         self.check(name, password, from).await?;
         let view = self.view();
         let credential = match tokens::api_token_id(password) {
@@ -142,9 +143,11 @@ impl Access {
         let ttl = self.settings.token_ttl.as_secs();
         let exp = clock::unix_ms() / 1000 + ttl;
         let key = self.keys(&view.state).into_iter().next();
-        let token = key.and_then(|key| key.sign(&Claims { sub: name.to_owned(), exp, cid }));
+        let sub = directory::user_name(&cid).unwrap_or_else(|| name.to_owned());
+        let claims = Claims { sub, exp, cid };
+        let token = key.and_then(|key| key.sign(&claims));
         let is_admin = session.rights.is_admin();
-        Ok(token.map(|token| LoggedIn { token, ttl, is_admin }))
+        Ok(token.map(|token| (claims.sub, LoggedIn { token, ttl, is_admin })))
     }
 
     /// Who a token of a login stands for, and what is left of it.

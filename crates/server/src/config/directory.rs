@@ -1,19 +1,22 @@
-//! Where users are looked up who have no password here.
+//! Validation of the LDAP settings.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
-use super::file;
 use super::reader::Reader;
-use crate::access::DirectorySettings;
+use super::{file, quantity};
+use crate::access::{BindAccount, DirectorySettings};
 use crate::tls::files::trust;
 
 const URL: &str = "ldap_url";
+const USER_ATTRIBUTE: &str = "ldap_user_attribute";
+const MAX_NESTED_GROUP_DEPTH: usize = 16;
 
 impl Reader {
-    /// `None`: nowhere.
+    /// Returns the LDAP settings, or `None` if LDAP is not configured or a setting is invalid.
     pub(super) fn directory(
         &mut self,
         authorities: &[CertificateDer<'static>],
@@ -24,7 +27,22 @@ impl Reader {
         let bind = self.value("ldap_bind", entry);
         let password = self.value("ldap_password_file", password);
         let ask_every = self.time("ldap_ask_every", 1_000..=86_400_000, 300_000);
-        let others = ["ldap_filter", "ldap_bind", "ldap_password_file", "ldap_ask_every"];
+        let user_attribute = self.value(USER_ATTRIBUTE, |text| Ok(text.trim().to_owned()));
+        let group_base = self.value("ldap_group_base", entry);
+        let depth = |text: &str| quantity::count(text, &(0..=MAX_NESTED_GROUP_DEPTH));
+        let nested_group_depth = self.value("ldap_nested_group_depth", depth).unwrap_or(0);
+        if let Some(name) = user_attribute.as_ref().filter(|name| !is_attribute_name(name)) {
+            self.refuse(USER_ATTRIBUTE, &format!("{name:?} is not an attribute name, such as uid"));
+        }
+        let others = [
+            "ldap_filter",
+            "ldap_bind",
+            "ldap_password_file",
+            "ldap_ask_every",
+            USER_ATTRIBUTE,
+            "ldap_group_base",
+            "ldap_nested_group_depth",
+        ];
         if !self.sound(&[URL, "ldap_base"]) || !self.sound(&others) {
             return None;
         }
@@ -43,8 +61,23 @@ impl Reader {
         };
         match trust(authorities) {
             Ok(tls) => {
-                let (reader, tls) = (bind.zip(password), tls.into());
-                Some(DirectorySettings { url, is_here, ask_every, base, filter, reader, tls })
+                let login_attributes = login_attributes(&filter);
+                Some(DirectorySettings {
+                    url,
+                    is_here,
+                    ask_every,
+                    group_base: group_base.unwrap_or_else(|| base.clone()),
+                    base,
+                    filter,
+                    user_attribute: user_attribute
+                        .unwrap_or_else(|| default_user_attribute(&login_attributes)),
+                    login_attributes,
+                    nested_group_depth,
+                    bind: bind
+                        .zip(password)
+                        .map(|(dn, (path, password))| BindAccount::new(dn, path, password)),
+                    tls: tls.into(),
+                })
             }
             Err(reason) => {
                 self.refuse(URL, &reason);
@@ -56,8 +89,7 @@ impl Reader {
 
 /// The URL, and whether it is on this machine.
 fn place(text: &str) -> Result<(String, bool), String> {
-    let refused =
-        || format!("{text:?}: write ldaps://HOST[:PORT], or ldap:// for TLS after a word");
+    let refused = || format!("{text:?}: use ldaps://HOST[:PORT], or ldap:// for StartTLS");
     let uri: Uri = text.trim().parse().map_err(|_| refused())?;
     let is_known = matches!(uri.scheme_str(), Some("ldap" | "ldaps")) && uri.path().len() <= 1;
     let authority = uri.authority().filter(|it| is_known && !it.as_str().contains('@'));
@@ -78,20 +110,52 @@ fn entry(text: &str) -> Result<String, String> {
 }
 
 fn filter(text: &str) -> Result<String, String> {
-    // The name that was found is compared with the one that was given: it must be a whole value.
+    // The login name must be compared with whole values, never with substrings.
     let is_whole = text.matches("{}").count() == text.matches("={})").count();
     let is_one = text.starts_with('(') && text.contains("={})") && is_whole;
     if is_one { Ok(text.to_owned()) } else { Err(format!("{text:?}: write it as (uid={{}})")) }
 }
 
-fn password(path: &str) -> Result<String, String> {
+/// Returns the attributes that a filter compares with the login name.
+fn login_attributes(filter: &str) -> Vec<String> {
+    let mut parts: Vec<_> = filter.split("={}").collect();
+    parts.pop();
+    parts.into_iter().filter_map(|before| before.rsplit('(').next()).map(str::to_owned).collect()
+}
+
+/// Chooses the filter's account name attribute if it has one, and otherwise its first login attribute.
+fn default_user_attribute(login_attributes: &[String]) -> String {
+    let is_account_name =
+        |name: &&String| ["uid", "sAMAccountName"].iter().any(|it| it.eq_ignore_ascii_case(name));
+    let chosen = login_attributes.iter().find(is_account_name).or(login_attributes.first());
+    chosen.cloned().unwrap_or_default()
+}
+
+fn is_attribute_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
+}
+
+fn password(path: &str) -> Result<(PathBuf, String), String> {
     let text = file::password(path.as_ref())?;
-    if text.is_empty() { Err(format!("{path} is empty")) } else { Ok(text) }
+    if text.is_empty() { Err(format!("{path} is empty")) } else { Ok((path.into(), text)) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn user_attribute_defaults_to_account_name_in_filter() {
+        for (filter, expected) in [
+            ("(uid={})", "uid"),
+            ("(&(objectClass=person)(|(mail={})(uid={})))", "uid"),
+            ("(|(userPrincipalName={})(samaccountname={}))", "samaccountname"),
+            ("(&(uid=*)(|(mail={})(cn={})))", "mail"),
+        ] {
+            assert_eq!(default_user_attribute(&login_attributes(filter)), expected, "{filter}");
+        }
+    }
 
     #[test]
     fn directories_are_urls() {

@@ -4,9 +4,12 @@
 //! check that `deploy/quorate.toml` explains each of them come from it. What a value means and
 //! whether it is allowed is decided in `config.rs`.
 
+mod spelling;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use self::spelling::is_near;
 use super::file::{self, FileSettings, Unread};
 
 /// One setting, under its three names.
@@ -137,19 +140,23 @@ settings! {
         "How often issuers are asked about those who have logged in there by browser: whoever was removed is kept \
          out after so long, 1s to 24h";
     "ldap_url" "ldap-url" "QUORATE_LDAP_URL" "URL" "none"
-        "Directory whose users log in with their password there: ldaps://HOST[:PORT], or ldap:// for TLS after \
-         a word (on this machine without)";
+        "LDAP server: ldaps://HOST[:PORT], or ldap:// for StartTLS (no TLS on loopback)";
     "ldap_base" "ldap-base" "QUORATE_LDAP_BASE" "DN" "none"
-        "The entry below which its users and groups are";
+        "Search base for LDAP users";
     "ldap_filter" "ldap-filter" "QUORATE_LDAP_FILTER" "FILTER" "(uid={})"
-        "How a user is found; {} stands for the name";
+        "Search filter for LDAP users; {} is the login name";
+    "ldap_user_attribute" "ldap-user-attribute" "QUORATE_LDAP_USER_ATTRIBUTE" "ATTRIBUTE" "from ldap_filter"
+        "LDAP attribute that holds the user name, whichever name the user logs in with";
+    "ldap_group_base" "ldap-group-base" "QUORATE_LDAP_GROUP_BASE" "DN" "same as ldap_base"
+        "Search base for LDAP groups";
+    "ldap_nested_group_depth" "ldap-nested-group-depth" "QUORATE_LDAP_NESTED_GROUP_DEPTH" "COUNT" "0"
+        "Levels of nested LDAP groups to resolve, 0 to 16";
     "ldap_bind" "ldap-bind" "QUORATE_LDAP_BIND" "DN" "none"
-        "Who looks users and groups up; none: nobody in particular";
+        "Account that searches for LDAP users and groups; searches are anonymous without one";
     "ldap_ask_every" "ldap-ask-every" "QUORATE_LDAP_ASK_EVERY" "DURATION" "5m"
-        "How often it is asked about a user who comes in: whoever was removed there is kept out after so long, 1s \
-         to 24h";
+        "Interval for rechecking LDAP users; deleted, locked and disabled ones then lose access, 1s to 24h";
     "ldap_password_file" "ldap-password-file" "QUORATE_LDAP_PASSWORD_FILE" "FILE" "none"
-        "File with the password of ldap_bind";
+        "File with the password of ldap_bind; changes apply without a restart";
     "log" "log" "QUORATE_LOG" "FILTER" "info,openraft=error"
         "What is logged: a level (error, warn, info, debug, trace), or target=level pairs \
          separated by commas";
@@ -434,21 +441,6 @@ fn name_at(key: &str, source: &Source) -> String {
     }
 }
 
-/// Whether one was meant by the other: the same but for how words are joined, or for one place of at
-/// most two letters.
-fn is_near(written: &str, key: &str) -> bool {
-    let letters = |text: &str| {
-        let letters = text.chars().filter(|letter| !"-_.".contains(*letter));
-        letters.map(|letter| letter.to_ascii_lowercase()).collect::<Vec<char>>()
-    };
-    let (written, key) = (letters(written), letters(key));
-    let (shorter, longer) = (written.len().min(key.len()), written.len().max(key.len()));
-    let alike = |pair: &(&char, &char)| pair.0 == pair.1;
-    let start = written.iter().zip(&key).take_while(alike).count();
-    let end = written.iter().rev().zip(key.iter().rev()).take_while(alike).count();
-    longer - shorter.min(start + end) <= 2 && shorter > 3
-}
-
 fn written(value: toml::Value) -> Option<String> {
     use toml::Value;
     match value {
@@ -471,27 +463,4 @@ pub(crate) fn file_path(
 ) -> Option<PathBuf> {
     flag.or_else(|| environment("QUORATE_CONFIG").filter(|text| !text.is_empty()))
         .map(PathBuf::from)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_near;
-
-    #[test]
-    fn a_key_is_told_by_what_is_near_it() {
-        for (written, key, expected) in [
-            ("htpp_listen", "http_listen", true),
-            ("http-listen", "http_listen", true),
-            ("dataDir", "data_dir", true),
-            ("data", "data_dir", false),
-            ("peer", "peers", true),
-            ("prot", "peers", false),
-            ("advertise", "advertise_http", false),
-            ("log", "log_format", false),
-            ("cluster_secret", "cluster_secret_file", false),
-            ("max_held_pools", "max_held_polls", true),
-        ] {
-            assert_eq!(is_near(written, key), expected, "{written} {key}");
-        }
-    }
 }

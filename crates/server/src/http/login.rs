@@ -72,7 +72,8 @@ async fn log_in(app: &App, peer: IpAddr, head: &Parts, body: &[u8]) -> Result<Re
     let (name, logged_in) = match &given {
         Credentials::Password { name, password } => {
             let from = caller::proven_address(app, &head.headers, peer);
-            (name.to_string(), app.access.log_in(name, password, from).await?)
+            let (user, logged_in) = app.access.log_in(name, password, from).await?.unzip();
+            (user.unwrap_or_else(|| name.to_string()), logged_in)
         }
         Credentials::Token(token) => app.access.known_by(token).await?.unwrap_or_default(),
         Credentials::None => Default::default(),

@@ -1,69 +1,150 @@
-//! Users of a directory who came with a token: they are looked up again and again, for a token counts for hours,
-//! and its user may have been removed since or have left a group.
+//! Revocation of LDAP users' tokens. A token is valid for hours, so each node records the credentials that it has
+//! seen and rechecks their users with the LDAP server.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
-use super::super::issuers::IssuerClaims;
+use super::search::Membership;
+use crate::access::dn::GROUP_DNS;
+use crate::access::issuers::{DIRECTORY, GROUPS};
 
-/// Tokens that are remembered. Past them all are forgotten, and found again by their next use.
-const MOST: usize = 20_000;
+/// Maximum number of tracked credentials. One that is evicted is tracked again on its next use.
+const MAX_TRACKED: usize = 20_000;
+/// Minimum time between the early rechecks that the use of a revoked credential causes.
+const EARLY_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a token says of its user.
-#[derive(Debug)]
-struct DirectoryToken {
-    name: String,
-    groups: Vec<String>,
-    /// Whether the directory says something else now.
-    is_over: bool,
+/// Returns the credential that a token carries for an LDAP user.
+pub(super) fn credential(name: &str, groups: &[&String], group_dns: &[&String]) -> String {
+    json!({"iss": DIRECTORY, "sub": name, GROUPS: groups, GROUP_DNS: group_dns}).to_string()
 }
 
-/// See the module. By what takes the place of a credential's id.
+/// Returns the user name in an LDAP user's credential.
+pub(in crate::access) fn user_name(credential: &str) -> Option<String> {
+    DirectoryClaims::parse(credential).map(|claims| claims.sub)
+}
+
+/// The contents of a [`credential`].
+#[derive(Debug, Deserialize)]
+struct DirectoryClaims {
+    iss: String,
+    sub: String,
+    #[serde(default)]
+    groups: Vec<String>,
+    /// Absent in tokens from version 0.2.
+    group_dns: Option<Vec<String>>,
+}
+
+impl DirectoryClaims {
+    fn parse(credential: &str) -> Option<Self> {
+        serde_json::from_str(credential).ok().filter(|claims: &Self| claims.iss == DIRECTORY)
+    }
+
+    fn subject(&self) -> TokenSubject {
+        let name = self.sub.clone();
+        if self.group_dns.is_some() { TokenSubject::Name(name) } else { TokenSubject::Login(name) }
+    }
+
+    fn are_covered_by(&self, current: &Membership) -> bool {
+        self.groups.iter().all(|name| current.names.contains(name))
+            && self.group_dns.iter().flatten().all(|dn| current.dns.contains(dn))
+    }
+}
+
+/// How a token identifies its user.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum TokenSubject {
+    /// By the value of the user name attribute.
+    Name(String),
+    /// By the name typed at login, as tokens from version 0.2 do.
+    Login(String),
+}
+
+#[derive(Debug)]
+struct TrackedCredential {
+    claims: DirectoryClaims,
+    subject: TokenSubject,
+    is_revoked: bool,
+    /// When an early recheck was last requested.
+    requested: Instant,
+}
+
+/// The credentials of LDAP users that this node has seen.
 #[derive(Debug, Default)]
 pub(super) struct DirectoryTokens {
-    told: Mutex<HashMap<Box<str>, DirectoryToken>>,
+    tracked: Mutex<HashMap<Box<str>, TrackedCredential>>,
+    /// Users to recheck before the next periodic round.
+    early: Mutex<BTreeSet<TokenSubject>>,
+    has_early: Notify,
     changes: AtomicU64,
 }
 
 impl DirectoryTokens {
-    /// Whether the directory has taken back what a credential says. One that is new here is looked up from now on.
-    pub(super) fn are_over(&self, credential: &str) -> bool {
-        let mut all = self.told.lock();
-        if let Some(told) = all.get(credential) {
-            return told.is_over;
-        }
-        let said = IssuerClaims::of_credential(credential).and_then(|said| said.of_directory());
-        if let Some((name, groups)) = said {
-            if all.len() >= MOST {
-                all.clear();
+    /// Returns whether a credential is revoked, and starts to track an unknown one.
+    ///
+    /// An unknown credential is rechecked at once, because it may have been revoked before this node saw it. So
+    /// is a revoked one, because its user may have been unlocked and logged in at another node.
+    pub(super) fn is_revoked(&self, credential: &str) -> bool {
+        let mut tracked = self.tracked.lock();
+        if let Some(known) = tracked.get_mut(credential) {
+            if known.is_revoked && known.requested.elapsed() >= EARLY_RECHECK_INTERVAL {
+                known.requested = Instant::now();
+                self.recheck_early(known.subject.clone());
             }
-            all.insert(credential.into(), DirectoryToken { name, groups, is_over: false });
+            return known.is_revoked;
         }
+        let Some(claims) = DirectoryClaims::parse(credential) else { return false };
+        if tracked.len() >= MAX_TRACKED {
+            tracked.retain(|_, known| known.is_revoked);
+            if tracked.len() >= MAX_TRACKED / 2 {
+                tracked.clear();
+            }
+            // Makes idle connections present their credentials again.
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+        let (subject, requested) = (claims.subject(), Instant::now());
+        self.recheck_early(subject.clone());
+        let new = TrackedCredential { claims, subject, is_revoked: false, requested };
+        tracked.insert(credential.into(), new);
         false
     }
 
-    /// How often the directory has taken something back, or given it again.
+    fn recheck_early(&self, subject: TokenSubject) {
+        let mut early = self.early.lock();
+        if early.len() < MAX_TRACKED {
+            early.insert(subject);
+        }
+        self.has_early.notify_one();
+    }
+
+    /// Waits until an early recheck is requested, and returns the users concerned. Cancel safe.
+    pub(super) async fn early_subjects(&self) -> BTreeSet<TokenSubject> {
+        self.has_early.notified().await;
+        std::mem::take(&mut *self.early.lock())
+    }
+
+    /// Returns the users of all tracked credentials.
+    pub(super) fn subjects(&self) -> BTreeSet<TokenSubject> {
+        self.tracked.lock().values().map(|known| known.subject.clone()).collect()
+    }
+
+    /// Returns a counter that grows whenever a credential is revoked or restored.
     pub(super) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whom to look up.
-    pub(super) fn names(&self) -> Vec<String> {
-        let mut names: Vec<_> = self.told.lock().values().map(|told| told.name.clone()).collect();
-        names.sort_unstable();
-        names.dedup();
-        names
-    }
-
-    /// Notes the groups of a user as they are now; `None`: there is no such user.
-    pub(super) fn note(&self, name: &str, found: Option<&[String]>) {
-        let mut all = self.told.lock();
-        for told in all.values_mut().filter(|told| told.name == name) {
-            let has = |group| found.is_some_and(|found| found.contains(group));
-            let is_over = found.is_none() || !told.groups.iter().all(has);
-            if std::mem::replace(&mut told.is_over, is_over) != is_over {
+    /// Revokes or restores a user's credentials. `current` is `None` if the user is deleted, locked or disabled.
+    pub(super) fn update(&self, subject: &TokenSubject, current: Option<&Membership>) {
+        let mut tracked = self.tracked.lock();
+        for known in tracked.values_mut().filter(|known| known.subject == *subject) {
+            let is_revoked = !current.is_some_and(|current| known.claims.are_covered_by(current));
+            if std::mem::replace(&mut known.is_revoked, is_revoked) != is_revoked {
                 self.changes.fetch_add(1, Ordering::Release);
             }
         }
@@ -72,31 +153,50 @@ impl DirectoryTokens {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
+    fn membership(names: &[&str], dns: &[&str]) -> Membership {
+        let set = |texts: &[&str]| texts.iter().map(|it| (*it).to_owned()).collect();
+        Membership { names: set(names), dns: set(dns), ..Membership::default() }
+    }
+
     #[test]
-    fn who_is_removed_or_leaves_a_group_is_over() {
+    fn credential_is_revoked_when_user_or_group_is_lost() {
         let tokens = DirectoryTokens::default();
-        let credential = |name, groups: &[&str]| {
-            let groups: Vec<_> = groups.iter().map(|it| (*it).to_owned()).collect();
-            IssuerClaims::in_directory(name, &groups).credential()
-        };
-        let (ada, bob) = (credential("ada", &["ops"]), credential("bob", &[]));
-        assert!(
-            !tokens.are_over(&ada) && !tokens.are_over(&bob) && !tokens.are_over("0123456789ab")
-        );
-        assert!(!tokens.are_over(r#"{"iss":"https://a.example","sub":"eve"}"#));
-        assert_eq!(tokens.names(), ["ada", "bob"]);
-        for (groups, is_over) in [
-            (Some(&["ops", "new"][..]), false),
-            (Some(&["new"]), true),
-            (None, true),
-            (Some(&["ops"]), false),
-        ] {
-            let groups = groups.map(|it| it.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>());
-            tokens.note("ada", groups.as_deref());
-            assert_eq!(tokens.are_over(&ada), is_over, "{groups:?}");
-            assert!(!tokens.are_over(&bob));
+        let ada = credential("ada", &[&"ops".to_owned()], &[&"cn=dev,o=x".to_owned()]);
+        let released = r#"{"iss":"ldap","sub":"bob@example.org","groups":[]}"#;
+        for other in [&*ada, released, "0123456789ab", r#"{"iss":"https://a.example","sub":"e"}"#] {
+            assert!(!tokens.is_revoked(other));
         }
+        let subject = TokenSubject::Name("ada".to_owned());
+        let expected = [subject.clone(), TokenSubject::Login("bob@example.org".to_owned())];
+        assert_eq!(tokens.subjects(), BTreeSet::from(expected));
+        for (current, is_revoked) in [
+            (Some(membership(&["ops", "new"], &["cn=dev,o=x"])), false),
+            (Some(membership(&["new"], &["cn=dev,o=x"])), true),
+            (Some(membership(&["ops", "dev"], &["cn=dev,o=y"])), true),
+            (None, true),
+            (Some(membership(&["ops"], &["cn=dev,o=x"])), false),
+        ] {
+            tokens.update(&subject, current.as_ref());
+            assert_eq!(tokens.is_revoked(&ada), is_revoked, "{current:?}");
+            assert!(!tokens.is_revoked(released));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn revoked_credential_requests_recheck_at_limited_rate() {
+        let (tokens, ada) = (DirectoryTokens::default(), credential("ada", &[], &[]));
+        let requests_recheck = || {
+            tokens.is_revoked(&ada);
+            tokens.early_subjects().now_or_never().is_some()
+        };
+        assert_eq!([requests_recheck(), requests_recheck()], [true, false]);
+        tokio::time::advance(EARLY_RECHECK_INTERVAL).await;
+        assert!(!requests_recheck());
+        tokens.update(&TokenSubject::Name("ada".to_owned()), None);
+        assert_eq!([requests_recheck(), requests_recheck()], [true, false]);
     }
 }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::{DIRECTORY, GROUPS};
 use crate::access::caller::{LONGEST_WRITER, shortened};
+use crate::access::dn::{GROUP_DNS, is_dn, normalize};
 use crate::access::records::{self, Issuer, Login};
 use crate::access::tokens::digest_of;
 use crate::access::{Session, rights_of};
@@ -35,19 +36,6 @@ impl IssuerClaims {
     /// Reads what takes the place of a credential's id.
     pub(in crate::access) fn of_credential(id: &str) -> Option<Self> {
         if id.starts_with('{') { serde_json::from_str(id).ok().map(Self) } else { None }
-    }
-
-    /// What the directory says of a user.
-    pub(in crate::access) fn in_directory(name: &str, groups: &[String]) -> Self {
-        Self(json!({"iss": DIRECTORY, "sub": name, GROUPS: groups}))
-    }
-
-    /// The name and the groups of a user of the directory, if it is one.
-    pub(in crate::access) fn of_directory(&self) -> Option<(String, Vec<String>)> {
-        let is_it = has(&self.0, "iss", |issuer| issuer == DIRECTORY);
-        let groups = self.0.get(GROUPS).and_then(Value::as_array).into_iter().flatten();
-        let groups = groups.filter_map(Value::as_str).map(str::to_owned).collect();
-        is_it.then(|| (self.subject().to_owned(), groups))
     }
 
     pub(in crate::access) fn credential(&self) -> String {
@@ -76,7 +64,7 @@ impl IssuerClaims {
             let mut claims = issuer.claims.iter();
             if is_it("iss", &issuer.url)
                 && (issuer.url == DIRECTORY || is_it("aud", &issuer.audience))
-                && claims.all(|(claim, want)| has(&self.0, claim, |it| covers(want, it)))
+                && claims.all(|(claim, want)| self.matches(&issuer.url, claim, want))
             {
                 first.get_or_insert(name);
                 is_let_in |= issuer.is_for_login;
@@ -84,6 +72,15 @@ impl IssuerClaims {
             }
         }
         first.filter(|_| is_let_in).map(|entry| (self.name(entry), roles))
+    }
+
+    /// Returns whether a claim matches a role mapping's pattern. LDAP groups match by name or by DN.
+    fn matches(&self, issuer: &str, claim: &str, pattern: &str) -> bool {
+        if issuer == DIRECTORY && claim == GROUPS && is_dn(pattern) {
+            let pattern = normalize(pattern);
+            return has(&self.0, GROUP_DNS, |dn| covers(&pattern, dn));
+        }
+        has(&self.0, claim, |value| covers(pattern, value))
     }
 
     /// Who has it, as the entries are now.

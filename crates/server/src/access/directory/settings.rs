@@ -1,0 +1,74 @@
+//! The LDAP settings of a node.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+
+use crate::config::file;
+
+/// How to reach the LDAP server and find users and groups in it.
+#[derive(Debug, Clone)]
+pub(crate) struct DirectorySettings {
+    /// An `ldaps://` URL, or an `ldap://` URL, which uses StartTLS unless the host is loopback.
+    pub(crate) url: String,
+    pub(crate) is_here: bool,
+    /// The maximum age of cached results.
+    pub(crate) ask_every: Duration,
+    /// The search base for users.
+    pub(crate) base: String,
+    /// The search filter for users, with `{}` in place of the login name.
+    pub(crate) filter: String,
+    /// The attributes that `filter` compares with the login name.
+    pub(crate) login_attributes: Vec<String>,
+    /// The attribute that holds the user name.
+    pub(crate) user_attribute: String,
+    /// The search base for groups.
+    pub(crate) group_base: String,
+    /// How many levels of parent groups to follow.
+    pub(crate) nested_group_depth: usize,
+    /// `None` searches anonymously.
+    pub(crate) bind: Option<BindAccount>,
+    pub(crate) tls: Arc<ClientConfig>,
+}
+
+/// The account that searches for users and groups.
+#[derive(Clone)]
+pub(crate) struct BindAccount {
+    pub(super) dn: String,
+    password_file: PathBuf,
+    last_password: Arc<Mutex<String>>,
+}
+
+impl fmt::Debug for BindAccount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BindAccount").field("dn", &self.dn).finish_non_exhaustive()
+    }
+}
+
+impl BindAccount {
+    pub(crate) fn new(dn: String, password_file: PathBuf, password: String) -> Self {
+        Self { dn, password_file, last_password: Arc::new(Mutex::new(password)) }
+    }
+
+    /// Reads the password file again. Returns the previous password if the file is unreadable or empty, as it
+    /// can be during a rotation. An empty password would make the bind anonymous.
+    pub(super) async fn password(&self) -> String {
+        let path = self.password_file.clone();
+        let read = tokio::task::spawn_blocking(move || file::password(&path)).await;
+        let error = match read {
+            Ok(Ok(password)) if !password.is_empty() => {
+                self.last_password.lock().clone_from(&password);
+                return password;
+            }
+            Ok(Ok(_)) => format!("{} is empty", self.password_file.display()),
+            Ok(Err(error)) => error,
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!(error, "cannot read ldap_password_file; using the previous password");
+        self.last_password.lock().clone()
+    }
+}

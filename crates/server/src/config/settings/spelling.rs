@@ -1,0 +1,39 @@
+//! Detection of misspelled setting names.
+
+/// Returns whether `written` differs from `key` only in letter case, word separators and one run of at most two
+/// characters.
+pub(super) fn is_near(written: &str, key: &str) -> bool {
+    let letters = |text: &str| {
+        let letters = text.chars().filter(|letter| !"-_.".contains(*letter));
+        letters.map(|letter| letter.to_ascii_lowercase()).collect::<Vec<char>>()
+    };
+    let (written, key) = (letters(written), letters(key));
+    let (shorter, longer) = (written.len().min(key.len()), written.len().max(key.len()));
+    let alike = |pair: &(&char, &char)| pair.0 == pair.1;
+    let start = written.iter().zip(&key).take_while(alike).count();
+    let end = written.iter().rev().zip(key.iter().rev()).take_while(alike).count();
+    longer - shorter.min(start + end) <= 2 && shorter > 3
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_near;
+
+    #[test]
+    fn a_key_is_told_by_what_is_near_it() {
+        for (written, key, expected) in [
+            ("htpp_listen", "http_listen", true),
+            ("http-listen", "http_listen", true),
+            ("dataDir", "data_dir", true),
+            ("data", "data_dir", false),
+            ("peer", "peers", true),
+            ("prot", "peers", false),
+            ("advertise", "advertise_http", false),
+            ("log", "log_format", false),
+            ("cluster_secret", "cluster_secret_file", false),
+            ("max_held_pools", "max_held_polls", true),
+        ] {
+            assert_eq!(is_near(written, key), expected, "{written} {key}");
+        }
+    }
+}

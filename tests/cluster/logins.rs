@@ -225,6 +225,22 @@ async fn who_is_removed_at_an_issuer_is_kept_out_here() {
     is_kept_out(&guarded, &newer).await;
 }
 
+#[tokio::test]
+#[ignore = "long: waits for a token to expire"]
+async fn browser_login_connection_closes_when_token_expires() {
+    let guarded = Guarded::start_with(1, Options::default().with("--token-ttl", "60s")).await;
+    let issuer = Provider::start(false).await;
+    issuer.add_to(&guarded, "sso").await;
+    let token = log_in(&guarded).await;
+    let mut client = GrpcClient::set_up(guarded.cluster.nodes()[0].grpc()).await.unwrap();
+    let key = json!({"dataId": "a", "group": "g", "tenant": "dev"});
+    assert!(client.ask_as(&token, "ConfigQueryRequest", &key).await.unwrap().is_success());
+    // Acknowledging the server's probes leaves it no other reason to close the connection.
+    let closed = client.pushed("NoSuchRequest");
+    within("the connection to close", READY * 3, closed).await.unwrap_err();
+    assert_eq!(reads(&guarded, &token).await, 403);
+}
+
 /// One issuer could have people log in at another, and get the code that this gives (RFC 9700 §4.4).
 #[tokio::test]
 async fn an_answer_of_one_issuer_is_not_taken_for_another() {

@@ -58,6 +58,7 @@ impl Connection {
             if holder.caller.identity() != caller.identity() {
                 holder.changes = None;
             }
+            holder.until = holder.until.map(|_| caller.until());
             holder.caller = caller.clone();
         }
     }
@@ -90,6 +91,17 @@ impl Connection {
         }
     }
 
+    /// Closes the connection because the credential of `held` is no longer valid.
+    fn end_session(&self, held: &Caller) {
+        if held.until() < clock::unix_ms() / 1000 {
+            // An idle naming client refreshes its token without sending it. Its instances stay registered
+            // while it reconnects.
+            self.send_back();
+        } else {
+            self.close();
+        }
+    }
+
     /// Judges it by what the rights are now, if they have changed. Closes it when its user is nobody any
     /// more; else gives who it is now, and stops listening to what that one may not read. Who began before
     /// rights counted has not said since who it is: it is sent back to say so. So is who gets back what was
@@ -108,13 +120,18 @@ impl Connection {
             (holder.caller.clone(), was_open)
         };
         let Ok(caller) = access.renewed(&held, self.origin()) else {
-            self.close();
+            self.end_session(&held);
             return None;
         };
         {
             let mut holder = self.holder.lock();
             // Else somebody has asked meanwhile, who is judged at the next look.
             holder.changes?;
+            if !holder.caller.is_same(&held) && holder.caller.until() > caller.until() {
+                // Keep the token that the client refreshed meanwhile, and authorize it next time.
+                holder.changes = None;
+                return None;
+            }
             (holder.caller, holder.until) = (caller.clone(), Some(caller.until()));
             if holder.lost.iter().any(|lost| lost.is_allowed(&caller)) {
                 self.send_back();

@@ -40,6 +40,7 @@ mod past;
 mod patterns;
 mod poll;
 mod process;
+mod proxies;
 mod reach;
 mod read;
 mod restart;

@@ -16,6 +16,7 @@ mod endpoint;
 mod harness;
 mod matrix;
 mod naming;
+mod nginx;
 mod pairs;
 mod spring;
 

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use crate::access::{self, Access, Stance};
 use crate::audit::{Actor, Audit};
 use crate::budget::Budget;
+use crate::config::ProxyHeader;
 use crate::metrics::Metrics;
 use crate::naming::{Naming, NamingSettings};
 use crate::operations::access::Edit;
@@ -43,8 +44,9 @@ pub(crate) enum NoWalk {
 pub(crate) struct Edge {
     /// Below which path the routes of Nacos are, without a slash at its end.
     pub(crate) context_path: String,
-    /// Whose word on a client's address is believed; empty: anybody's.
+    /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
+    pub(crate) trusted_proxy_header: ProxyHeader,
     /// For the ports of clients.
     pub(crate) tls: Option<Arc<Tls>>,
 }

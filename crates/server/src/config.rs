@@ -9,12 +9,12 @@ pub(crate) mod file;
 mod issuers;
 mod log;
 mod names;
+mod proxies;
 mod quantity;
 mod reader;
 mod secret;
 pub(crate) mod settings;
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ use rustls::pki_types::CertificateDer;
 use self::endpoint::Endpoint;
 pub(crate) use self::log::{LogFormat, is_mistyped_level};
 pub(crate) use self::names::SettingNames;
+pub(crate) use self::proxies::ProxyHeader;
+use self::proxies::networks;
 use self::reader::Reader;
 pub(crate) use self::secret::ClusterSecret;
 use self::settings::Settings;
@@ -46,8 +48,9 @@ pub(crate) struct Config {
     pub(crate) context_path: String,
     /// How long an HTTP connection may be idle.
     pub(crate) http_idle_timeout: Duration,
-    /// Whose word on a client's address is believed; empty: anybody's.
+    /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
+    pub(crate) trusted_proxy_header: ProxyHeader,
     /// Where instances are checked; empty: as follows from the rights.
     pub(crate) probe_networks: Vec<IpNet>,
     /// For the HTTP and the gRPC port.
@@ -192,6 +195,7 @@ impl Config {
             reader.value("context_path", context_path).unwrap_or_else(|| "/nacos".to_owned());
         let http_idle_timeout = reader.time("http_idle_timeout", 1000..=3_600_000, 90_000);
         let trusted_proxies = reader.value("trusted_proxies", networks).unwrap_or_default();
+        let proxy_header = reader.value("trusted_proxy_header", ProxyHeader::parse);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
         let tls = reader.tls();
         let grpc_listen = reader.derived_listen("grpc_listen", &http_listen, 1000);
@@ -253,6 +257,7 @@ impl Config {
             context_path,
             http_idle_timeout,
             trusted_proxies,
+            trusted_proxy_header: proxy_header.unwrap_or_default(),
             probe_networks,
             tls,
             grpc_listen,
@@ -472,18 +477,6 @@ fn context_path(text: &str) -> Result<String, String> {
         return Err(format!("{text:?}: the console of this server is there"));
     }
     Ok(if names.is_empty() { String::new() } else { format!("/{names}") })
-}
-
-/// Networks, or single addresses.
-fn networks(text: &str) -> Result<Vec<IpNet>, String> {
-    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty() && *part != "none");
-    let network = |part: &str| {
-        let address = part.parse::<IpAddr>().map(IpNet::from);
-        address.or_else(|_| part.parse()).map_err(|_| {
-            format!("{part:?} is no network: write one such as 10.0.0.0/8, or an address")
-        })
-    };
-    parts.map(network).collect()
 }
 
 /// Where DNS is served, or `none`.

@@ -19,6 +19,7 @@ mod context;
 mod credentials;
 mod dispatch;
 mod envelope;
+mod forwarded;
 mod gate;
 mod gone;
 mod large;

@@ -308,6 +308,7 @@ fn edge(config: &Config) -> app::Edge {
 }
 
 fn naming_settings(config: &Config, ports: &Ports) -> naming::NamingSettings {
+        trusted_proxy_header: config.trusted_proxy_header,
     let limits = &config.limits;
     naming::NamingSettings {
         merge_window: limits.push_merge_window,

@@ -215,8 +215,14 @@ fn read_publish(
     }))
 }
 
+/// Returns the author of a change. The audit log shows it, so the reported address is used only with access
+/// control off.
 fn writer(connection: &Connection, caller: &Caller, user: Option<String>) -> Writer {
-    let ip = connection.setup().map(|setup| setup.client_ip.clone()).unwrap_or_default();
+    let ip = if caller.is_anybody() {
+        connection.setup().map(|setup| setup.client_ip.clone()).unwrap_or_default()
+    } else {
+        connection.peer.ip().to_canonical().to_string()
+    };
     Writer { user: caller.writes_as(user), ip }
 }
 

@@ -1,22 +1,20 @@
-//! Who asks: the client's address and application as its headers say.
+//! The origin of a request: the client's address and application, and whether the request is local.
 
 use std::borrow::Cow;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use hyper::Uri;
-use hyper::header::{FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT, VIA};
-use ipnet::IpNet;
+use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT};
 use quorate_core::kind::gray::Labels;
 
 use super::client::Client;
+use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
 use crate::app::App;
 use crate::audit::Actor;
 use crate::sockets::is_this_machine;
 use crate::text::digits;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
 static APP_NAME: HeaderName = HeaderName::from_static("client-appname");
 
@@ -28,7 +26,8 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// First part of `X-Forwarded-For`, else `X-Real-IP`, else the peer of the connection.
+/// Returns the address that Nacos would use: the first entry of `X-Forwarded-For`, else `X-Real-IP`, else the peer.
+/// The client controls it unless `trusted_proxies` is set.
 pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
     let first = |name| {
         let value = header(headers, name)?;
@@ -40,18 +39,23 @@ pub(crate) fn ip(headers: &HeaderMap, peer: IpAddr) -> Cow<'_, str> {
         .map_or_else(|| Cow::Owned(digits::address(peer)), Cow::Borrowed)
 }
 
-/// The address that [`ip`] gives, or that of the connection where it is none.
-pub(crate) fn address(headers: &HeaderMap, peer: IpAddr) -> IpAddr {
-    if !headers.contains_key(&FORWARDED_FOR) && !headers.contains_key(&REAL_IP) {
+/// Returns the address for audit records and limits, which the client cannot choose.
+pub(crate) fn proven_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> IpAddr {
+    if app.edge.trusted_proxies.is_empty() {
         return peer;
     }
-    ip(headers, peer).parse().unwrap_or(peer)
+    // `forwarded::normalize` has replaced this header with the verified address.
+    header(headers, &FORWARDED_FOR).and_then(|text| text.parse().ok()).unwrap_or(peer)
 }
 
-/// The address that limits and lists of refusals go by: what is said of it counts only where
-/// [`believe`] has looked at it.
-pub(crate) fn proven_address(app: &App, headers: &HeaderMap, peer: IpAddr) -> IpAddr {
-    if app.edge.trusted_proxies.is_empty() { peer } else { address(headers, peer) }
+/// Returns the address to store with a config change, which the audit log also shows. With access control off it
+/// is the reported address, as in Nacos.
+pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
+    if client.caller.is_anybody() {
+        ip(headers, client.peer).into_owned()
+    } else {
+        client.address.to_canonical().to_string()
+    }
 }
 
 /// Who asks, for the audit log.
@@ -65,56 +69,10 @@ pub(super) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
     }
 }
 
-/// Leaves of what was said of a client's address what can be believed: the last one that is no proxy's. Who
-/// comes through hands that are not trusted counts as their machine, but never as this one.
-pub(crate) fn believe(headers: &mut HeaderMap, peer: IpAddr, proxies: &[IpNet]) {
-    let is_trusted =
-        |ip: &IpAddr| proxies.iter().any(|network| network.contains(&ip.to_canonical()));
-    let said = headers.get_all(&FORWARDED_FOR).iter().chain(headers.get_all(&REAL_IP));
-    let said: Vec<&str> =
-        said.flat_map(|value| value.to_str().unwrap_or_default().split(',')).collect();
-    if said.is_empty() {
-        return;
-    }
-    let (mut client, mut is_sure) = (peer, is_trusted(&peer));
-    for address in said.iter().rev() {
-        if !is_trusted(&client) {
-            break;
-        }
-        match address_in(address) {
-            Some(address) => client = address,
-            None => {
-                is_sure = false;
-                break;
-            }
-        }
-    }
-    headers.remove(&REAL_IP);
-    if let Ok(client) = client.to_canonical().to_string().try_into() {
-        headers.insert(&FORWARDED_FOR, client);
-    }
-    if !is_sure {
-        headers.insert(VIA, HeaderValue::from_static("?"));
-    }
-}
-
-/// Some proxies add the port.
-fn address_in(text: &str) -> Option<IpAddr> {
-    let text = text.trim();
-    let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
-    text.parse().ok().or_else(with_port)
-}
-
-/// Whether a request is of this machine. One that came through another's hands is not: a proxy adds
-/// its client behind what that one said of itself, so that every address counts. Nor is one that a page
-/// from elsewhere makes a browser on this machine send.
+/// Returns whether a request comes directly from a program on this host. A forwarded request is never local,
+/// whatever address it reports, and neither is a browser request made by a page of another site.
 pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
-    let mut said = headers.get_all(&FORWARDED_FOR).iter().chain(headers.get_all(&REAL_IP));
-    is_this_machine(peer)
-        && !headers.contains_key(FORWARDED)
-        && !headers.contains_key(VIA)
-        && said.all(|value| value.to_str().is_ok_and(|text| text.split(',').all(is_here)))
-        && !is_of_foreign_page(headers)
+    is_this_machine(peer) && !is_forwarded(headers) && !is_of_foreign_page(headers)
 }
 
 /// Whether a browser says so. To what it only wants to look at, as a picture, it adds no origin, but how far
@@ -148,18 +106,12 @@ pub(crate) fn is_of_page_elsewhere(headers: &HeaderMap, peer: IpAddr) -> bool {
         return is_of_foreign_page(headers);
     }
     let is_browser = site.is_some() || headers.contains_key(ORIGIN);
-    let forwarded = [&FORWARDED, &VIA, &FORWARDED_FOR, &REAL_IP];
-    let is_direct = is_this_machine(peer) && !forwarded.iter().any(|it| headers.contains_key(*it));
-    is_browser && is_direct && !names_this_machine(headers)
+    is_browser && is_this_machine(peer) && !is_forwarded(headers) && !names_this_machine(headers)
 }
 
 /// Whether what a request calls this server (RFC 9110 §7.2) is a name that every machine has for itself.
 pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
     headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(names_loopback))
-}
-
-fn is_here(address: &str) -> bool {
-    address.trim().parse().is_ok_and(is_this_machine)
 }
 
 /// Whether an origin (RFC 6454 §7), or a host with its port, is this machine as each calls itself.
@@ -204,35 +156,6 @@ mod tests {
             }
             let peer = IpAddr::from([127, 0, 0, 1]);
             assert_eq!(ip(&headers, peer), want, "{forwarded:?}");
-        }
-    }
-
-    #[test]
-    fn proxies_are_believed_and_nobody_else() {
-        let proxies = ["10.0.0.0/8", "127.0.0.1/32"].map(|text| text.parse().unwrap());
-        for (peer, said, want, is_here) in [
-            ("10.0.0.1", "1.1.1.1, 8.8.8.8", "8.8.8.8", false),
-            ("10.0.0.1", "8.8.8.8, 10.0.0.2", "8.8.8.8", false),
-            ("10.0.0.1", "10.0.0.3, 10.0.0.2", "10.0.0.3", false),
-            ("10.0.0.1", "8.8.8.8, x", "10.0.0.1", false),
-            ("9.9.9.9", "8.8.8.8", "9.9.9.9", false),
-            ("127.0.0.1", "8.8.8.8", "8.8.8.8", false),
-            ("127.0.0.1", "127.0.0.1", "127.0.0.1", true),
-            ("127.0.0.1", "8.8.8.8:1234", "8.8.8.8", false),
-            ("127.0.0.1", "[2001:db8::1]:1234", "2001:db8::1", false),
-            ("127.0.0.1", "unknown", "127.0.0.1", false),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert(&FORWARDED_FOR, said.parse().unwrap());
-            let peer = peer.parse().unwrap();
-            believe(&mut headers, peer, &proxies);
-            assert_eq!((&*ip(&headers, peer), is_local(&headers, peer)), (want, is_here), "{said}");
-            // The same from a proxy on this machine that nobody trusts.
-            headers.insert(&FORWARDED_FOR, said.parse().unwrap());
-            headers.remove(VIA);
-            let here = IpAddr::from([127, 0, 0, 1]);
-            believe(&mut headers, here, &proxies[..1]);
-            assert!(!is_local(&headers, here), "{said}");
         }
     }
 
@@ -297,7 +220,9 @@ mod tests {
         let here = IpAddr::from([127, 0, 0, 1]);
         for (sent, want) in [
             (&[][..], true),
-            (&[("x-forwarded-for", "127.0.0.1, ::1"), ("x-real-ip", "127.0.0.1")], true),
+            (&[("x-forwarded-for", "127.0.0.1, ::1"), ("x-real-ip", "127.0.0.1")], false),
+            (&[("x-real-ip", "::1")], false),
+            (&[("x-forwarded-proto", "https")], false),
             (&[("x-forwarded-for", "8.8.8.8")], false),
             (&[("x-forwarded-for", "127.0.0.1, 8.8.8.8")], false),
             (&[("x-forwarded-for", "127.0.0.1"), ("x-forwarded-for", "8.8.8.8")], false),

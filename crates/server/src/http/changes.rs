@@ -145,7 +145,7 @@ where
         Ok(whole) => whole,
         Err(refused) => return *refused,
     };
-    let ip = caller::ip(&head.headers, client.peer).into_owned();
+    let ip = caller::author_address(&client, &head.headers);
     let done = match asked {
         ChangesRoute::Make => make(&app, &client.caller, ip, whole).await,
         ChangesRoute::Undo | ChangesRoute::OpenApi => {

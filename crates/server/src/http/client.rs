@@ -8,9 +8,19 @@ use crate::access::Caller;
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) peer: IpAddr,
+    /// The peer, or the client address that a trusted proxy reported.
+    pub(super) address: IpAddr,
     pub(super) caller: Caller,
     /// Whether what it asks for is of operators, and goes into the audit log.
     pub(super) is_noted: bool,
+}
+
+impl Client {
+    /// Returns whether the `username` parameter may be stored as the author of a change. Once credentials are
+    /// checked, a name that did not authenticate may be a misplaced password.
+    pub(super) const fn is_username_author(&self) -> bool {
+        self.caller.is_anybody()
+    }
 }
 
 /// What is said of what only operators may do, where they have not proven to be some.

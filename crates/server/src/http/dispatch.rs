@@ -33,9 +33,7 @@ pub(super) fn handle<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    if !app.edge.trusted_proxies.is_empty() {
-        caller::believe(request.headers_mut(), peer, &app.edge.trusted_proxies);
-    }
+    super::forwarded::normalize(&mut request, peer, &app.edge);
     if app.edge.context_path == context::USUAL {
         return handle_here(app, peer, last, request);
     }

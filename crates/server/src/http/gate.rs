@@ -253,7 +253,8 @@ fn serve<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
-    let client = Client { peer, caller, is_noted: is_noted(row) };
+    let address = caller::proven_address(app, request.headers(), peer);
+    let client = Client { peer, address, caller, is_noted: is_noted(row) };
     let Some(note) = Note::of(app, &client, &request) else {
         return dispatch::serve(app, client, row, request);
     };

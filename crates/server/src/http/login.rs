@@ -99,7 +99,8 @@ async fn log_in(app: &App, peer: IpAddr, head: &Parts, body: &[u8]) -> Result<Re
 
 /// For the audit log. Who is refused has not proven to be anybody.
 fn note(app: &App, peer: IpAddr, head: &Parts, name: &str, is_known: bool) {
-    let client = Client { peer, caller: Caller::anybody(), is_noted: true };
+    let address = caller::proven_address(app, &head.headers, peer);
+    let client = Client { peer, address, caller: Caller::anybody(), is_noted: true };
     let mut actor = caller::actor(app, &client, &head.headers);
     if is_known {
         name.clone_into(&mut actor.user);

@@ -321,10 +321,12 @@ impl ManageRequest {
     /// Who asks.
     fn writer(&self, pairs: &Pairs<'_>) -> Result<Writer, Trouble> {
         let mut user = None;
-        for name in ["src_user", "srcUser", "username"] {
+        for name in ["src_user", "srcUser"] {
             user = user.or(self.filled(pairs, name)?);
         }
-        let ip = caller::ip(&self.head.headers, self.client.peer).into_owned();
+        let username = self.filled(pairs, "username")?;
+        let user = user.or(username.filter(|_| self.client.is_username_author()));
+        let ip = caller::author_address(&self.client, &self.head.headers);
         Ok(Writer { user: self.client.caller.writes_as(user), ip })
     }
 }

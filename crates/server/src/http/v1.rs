@@ -278,10 +278,10 @@ fn read_remove<'a>(
 fn writer(pairs: &Pairs<'_>, headers: &HeaderMap, client: &Client) -> Result<Writer, Refused> {
     let said = match optional(pairs, "src_user")? {
         Some(user) => Some(user),
-        None => optional(pairs, "username")?,
+        None => optional(pairs, "username")?.filter(|_| client.is_username_author()),
     };
     let user = client.caller.writes_as(said.map(Cow::into_owned));
-    Ok(Writer { user, ip: caller::ip(headers, client.peer).into_owned() })
+    Ok(Writer { user, ip: caller::author_address(client, headers) })
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::super::caller;
 use super::super::envelope::Trouble;
+use super::super::forwarded::is_forwarded;
 use super::super::response::{PLAIN_JSON, Response, malformed, respond};
 use super::{NamingOperation, NamingRequest, Parameters, bare, texts};
 use crate::access::{Allowed, Read};
@@ -84,7 +85,9 @@ fn subscribe_over_udp(
     let agent = agent.or_else(|| caller::header(headers, &CLIENT_VERSION)).unwrap_or_default();
     let app = parameters.text("app")?.unwrap_or_default();
     let is_of_1x = is_of_1x(request);
-    let (peer, is_judged) = (request.client.peer, request.client.caller.is_judged());
+    // A forwarded request is not local, so it may not direct pushes to another address.
+    let is_judged = request.client.caller.is_judged() || is_forwarded(headers);
+    let peer = request.client.address;
     let asker = UdpClient { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
     let is_told = request.app.naming.subscribe_udp(key, &asker, &filter.clusters);
     tracing::trace!(service = %**key, %ip, port, agent, is_told, "asked over UDP");

@@ -16,7 +16,8 @@ use crate::access::Caller;
 const PATH: &str = "/nacos/v1/cs/configs";
 
 fn client() -> Client {
-    Client { peer: [127, 0, 0, 1].into(), caller: Caller::anybody(), is_noted: false }
+    let peer = [127, 0, 0, 1].into();
+    Client { peer, address: peer, caller: Caller::anybody(), is_noted: false }
 }
 
 fn refusal<T>(result: Result<T, Refused>) -> (u16, String) {

@@ -1,0 +1,43 @@
+//! Values of the settings that describe networks and reverse proxies.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+/// The header in which trusted proxies report the client address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum ProxyHeader {
+    /// `X-Forwarded-For`, or `X-Real-IP` if the request has no `X-Forwarded-For`.
+    #[default]
+    Auto,
+    XForwardedFor,
+    XRealIp,
+    /// The `for` parameter of RFC 7239.
+    Forwarded,
+}
+
+impl ProxyHeader {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        match text.to_ascii_lowercase().as_str() {
+            "auto" => Ok(Self::Auto),
+            "x-forwarded-for" => Ok(Self::XForwardedFor),
+            "x-real-ip" => Ok(Self::XRealIp),
+            "forwarded" => Ok(Self::Forwarded),
+            _ => Err(format!(
+                "{text:?} is not supported: use auto, X-Forwarded-For, X-Real-IP or Forwarded"
+            )),
+        }
+    }
+}
+
+/// Parses a comma-separated list of networks and addresses, or `none`.
+pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
+    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty() && *part != "none");
+    let network = |part: &str| {
+        let address = part.parse::<IpAddr>().map(IpNet::from);
+        address.or_else(|_| part.parse()).map_err(|_| {
+            format!("{part:?} is no network: write one such as 10.0.0.0/8, or an address")
+        })
+    };
+    parts.map(network).collect()
+}

@@ -1,0 +1,163 @@
+//! A node behind Debian's nginx: clients are never local and cannot choose their audit address.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+
+use super::clients::{once, run};
+use super::harness::{Client, Cluster, Options, READY, free_addresses, quorate, wait_until};
+
+const NGINX: &str = "usr/sbin/nginx";
+/// The client's real address. The proxy connects from 127.0.0.1.
+const CLIENT: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 77);
+const FORWARDED_FOR: &str = "proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;";
+const REAL_IP: &str = "proxy_set_header X-Real-IP $remote_addr;";
+const FORWARDED: &str = r#"proxy_set_header Forwarded "$http_forwarded, for=$remote_addr";"#;
+/// Headers with which a client claims another address.
+const FORGERIES: &[&[(&str, &str)]] = &[
+    &[],
+    &[("X-Real-IP", "::1")],
+    &[("X-Forwarded-For", "127.0.0.1")],
+    &[("X-Forwarded-For", "192.0.2.7"), ("X-Real-IP", "192.0.2.8"), ("Forwarded", "for=192.0.2.9")],
+    &[("X-Forwarded-For", "192.0.2.7"), ("X-Forwarded-For", "::1")],
+    &[("X-Forwarded-For", "é\""), ("X-Real-IP", "é"), ("Forwarded", "for=\"é")],
+];
+
+/// Returns the nginx binary. A missing package is unpacked, because installing it would start a server on port 80.
+async fn install() -> PathBuf {
+    let installed = once("nginx", async |directory| {
+        if Path::new("/").join(NGINX).exists() {
+            return Ok(Path::new("/").join(NGINX));
+        }
+        run(Command::new("apt-get").arg("update")).await?;
+        // Since Debian 12 the binary of nginx-light is in the package nginx.
+        let script =
+            "apt-get download nginx-light nginx && for deb in *.deb; do dpkg -x $deb .; done";
+        run(Command::new("sh").args(["-ec", script]).current_dir(&directory)).await?;
+        Ok(directory.join(NGINX))
+    });
+    installed.await.expect("nginx")
+}
+
+/// An nginx process in front of one node.
+struct Nginx {
+    client: Client,
+    _process: Child,
+    _home: tempfile::TempDir,
+}
+
+impl Nginx {
+    async fn start(cluster: &Cluster, directives: &str) -> Self {
+        let program = install().await;
+        let home = tempfile::tempdir().unwrap();
+        let http = free_addresses(1)[0];
+        let node_http = cluster.client(0).address();
+        let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+            .map(|name| format!("{name}_temp_path {name};"))
+            .concat();
+        let settings = format!(
+            "daemon off; master_process off; pid nginx.pid; events {{}}
+             http {{
+               access_log off; {temporary}
+               server {{ listen {http}; location / {{ proxy_pass http://{node_http}; {directives} }} }}
+             }}"
+        );
+        std::fs::write(home.path().join("nginx.conf"), settings).unwrap();
+        let mut command = Command::new(program);
+        command.arg("-p").arg(home.path()).args(["-c", "nginx.conf", "-e", "stderr"]);
+        let process = command.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        wait_until("nginx", READY, async || TcpStream::connect(http).await.ok()).await;
+        let client = Client::new(http).calling_from(CLIENT);
+        Self { client, _process: process, _home: home }
+    }
+
+    async fn assert_clients_are_not_local(&self) {
+        let body =
+            json!({"addUser": {"name": "eve", "password": "x", "isAdmin": true}}).to_string();
+        for headers in FORGERIES {
+            let answer = self.client.post_form("/quorate/v1/access", headers, &body).await.unwrap();
+            assert_eq!(answer.status, 403, "{headers:?}: {answer:?}");
+        }
+    }
+}
+
+/// Returns the addresses of the audit records with this action.
+async fn audited_addresses(cluster: &Cluster, action: &str) -> Vec<String> {
+    let server = format!("http://{}", cluster.client(0).address());
+    let data = cluster.nodes()[0].data();
+    let words = ["audit", "--json", "--server", &server, "--data-dir", data.to_str().unwrap()];
+    let audit: Value = serde_json::from_str(&quorate(&words).await.done()).unwrap();
+    let records = audit["records"].as_array().unwrap().iter().filter(|it| it["action"] == action);
+    let mut addresses: Vec<_> =
+        records.map(|it| it["address"].as_str().unwrap().to_owned()).collect();
+    addresses.dedup();
+    addresses
+}
+
+fn observing() -> Options {
+    Options::default().with("--auth", "observe")
+}
+
+/// Sends every forgery through nginx, and checks the address that the node records.
+async fn check(options: Options, directives: &str, expected: Ipv4Addr) {
+    let cluster = Cluster::alone(&options).await;
+    // With HTTP/1.1, only the headers show that a request was forwarded.
+    let nginx = Nginx::start(&cluster, &format!("proxy_http_version 1.1; {directives}")).await;
+    nginx.assert_clients_are_not_local().await;
+    for (index, headers) in FORGERIES.iter().enumerate() {
+        for path in [
+            "/nacos/v1/auth/login?username=a&password=b".to_owned(),
+            format!("/nacos/v1/cs/configs?dataId=c{index}&group=G&content=x"),
+        ] {
+            assert_eq!(nginx.client.post_with(&path, headers).await.unwrap().status, 200, "{path}");
+        }
+    }
+    for action in ["login", "publish", "write"] {
+        assert_eq!(audited_addresses(&cluster, action).await, [expected.to_string()], "{action}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: installs nginx"]
+async fn trusted_proxy_sets_only_x_forwarded_for() {
+    check(observing().with("--trusted-proxies", "127.0.0.1"), FORWARDED_FOR, CLIENT).await;
+}
+
+#[tokio::test]
+#[ignore = "long: installs nginx"]
+async fn trusted_proxy_sets_only_configured_header() {
+    for (header, directive) in [("X-Real-IP", REAL_IP), ("Forwarded", FORWARDED)] {
+        let options = observing().with("--trusted-proxies", "127.0.0.1");
+        check(options.with("--trusted-proxy-header", header), directive, CLIENT).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: installs nginx"]
+async fn trusted_proxy_uses_documented_configuration() {
+    let directives = "proxy_bind 127.0.0.2; proxy_set_header Host $http_host; \
+        proxy_set_header X-Forwarded-For $remote_addr; proxy_read_timeout 120s;";
+    check(observing().with("--trusted-proxies", "127.0.0.2"), directives, CLIENT).await;
+}
+
+#[tokio::test]
+#[ignore = "long: installs nginx"]
+async fn untrusted_proxy_on_loopback_is_recorded_itself() {
+    for proxies in ["none", "10.0.0.0/8"] {
+        let options = observing().with("--trusted-proxies", proxies);
+        check(options, FORWARDED_FOR, Ipv4Addr::LOCALHOST).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: installs nginx"]
+async fn proxy_without_headers_is_not_local() {
+    let cluster = Cluster::alone(&observing()).await;
+    for directives in ["proxy_http_version 1.0;", "proxy_http_version 1.1; proxy_bind 127.0.0.2;"] {
+        Nginx::start(&cluster, directives).await.assert_clients_are_not_local().await;
+    }
+}

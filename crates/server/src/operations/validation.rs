@@ -12,6 +12,7 @@
 //! The rules are a configuration like any other: replicated, with a history, applied from the
 //! publish after the one that this node has applied them at.
 
+mod redaction;
 mod wellformed;
 
 use std::collections::BTreeMap;
@@ -120,7 +121,10 @@ impl Rules {
                 let mistakes: Vec<String> = validator
                     .iter_errors(document)
                     .take(NAMED_MISTAKES)
-                    .map(|error| format!("{}: {error}", at(&error.instance_path().to_string())))
+                    .map(|error| {
+                        // The value may be a secret, and clients log the errors that they receive.
+                        format!("{}: {}", at(&error.instance_path().to_string()), error.masked())
+                    })
                     .collect();
                 if !mistakes.is_empty() {
                     return Err(format!("not as its schema wants it: {}", mistakes.join("; ")));

@@ -3,7 +3,6 @@
 use quorate_core::content::ContentType;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
-use serde_saphyr::UserMessageFormatter;
 use serde_saphyr::options::NonFiniteFloatPolicy;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
@@ -11,6 +10,7 @@ use xml::Encoding;
 use xml::common::{Position, TextPosition};
 use xml::reader::{EventReader, ParserConfig, XmlEvent};
 
+use super::redaction;
 use crate::text::lines::{byte, place};
 
 /// How deep elements, and tables, may lie in each other.
@@ -135,8 +135,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
         let said =
             error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
         // What is said of the whole has no place.
-        // The other formatter tells programmers which options to set.
-        let told = error.without_snippet().render_with_formatter(&UserMessageFormatter);
+        let told = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
         let why = format!("no YAML: {told}");
         ContentFault {
             said: said.unwrap_or_default(),
@@ -151,7 +150,10 @@ fn toml(text: &str) -> Result<toml::Table, ContentFault> {
     }
     text.parse().map_err(|error: toml::de::Error| {
         let at = error.span().map_or(text.len(), |span| span.start);
-        ContentFault::new(format!("no TOML: {}", error.message()), text, at)
+        let (line, column) = place(text, at);
+        let said = format!(" at line {line}, column {column}");
+        let why = format!("no TOML: {}{said}", redaction::toml(error.message()));
+        ContentFault { said, ..ContentFault::new(why, text, at) }
     })
 }
 
@@ -228,7 +230,8 @@ fn xml(text: &str) -> Result<(), ContentFault> {
             Ok(_) => {}
             Err(error) => {
                 let (at, said) = (error.position(), format!("{} ", error.position()));
-                return Err(ContentFault { said, ..fault(format!("no XML: {error}"), at) });
+                let why = format!("no XML: {said}{}", redaction::xml(&error));
+                return Err(ContentFault { said, ..fault(why, at) });
             }
         }
     }

@@ -6,6 +6,7 @@
 #[path = "../harness/harness.rs"]
 mod harness;
 
+mod access_changes;
 mod audit;
 mod away;
 mod backup;
@@ -15,6 +16,7 @@ mod crash;
 mod damage;
 mod datagrams;
 mod decide;
+mod disclosure;
 mod disk;
 mod dns;
 mod door;

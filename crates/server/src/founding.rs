@@ -28,13 +28,42 @@ pub(crate) struct FoundingSettings {
     pub(crate) password_file: Option<PathBuf>,
 }
 
-/// Chooses for a new cluster what nobody has chosen, and makes its first administrator. Ends when there is
-/// nothing left to do.
+/// Applies the access control settings to a new cluster, and warns if an existing cluster has another mode.
 pub(crate) async fn run(app: App, first: FoundingSettings) {
+    tokio::join!(warn_of_other_mode(&app, first.mode), bootstrap(&app, first));
+}
+
+/// Warns if the `auth` setting differs from the cluster's mode, which takes precedence.
+async fn warn_of_other_mode(app: &App, configured: Option<Mode>) {
+    let Some(configured) = configured else { return };
+    let actual = loop {
+        // The mode may have changed while this node was down.
+        if app.is_ready() && app.node.read_barrier(Instant::now() + LIMIT).await.is_ok() {
+            match app.access.stance() {
+                Stance::Open => break Mode::Off,
+                Stance::Observing => break Mode::Observe,
+                Stance::Enforcing => break Mode::Enforce,
+                Stance::Starting => {}
+            }
+        }
+        sleep(AGAIN).await;
+    };
+    if actual != configured {
+        tracing::warn!(
+            configured = %configured.as_str(),
+            cluster = %actual.as_str(),
+            "the auth setting differs from the cluster's mode and is ignored; it applies only to a new cluster. \
+             Change the mode with `quorate auth`"
+        );
+    }
+}
+
+/// Sets the mode of a new cluster and creates its first administrator.
+async fn bootstrap(app: &App, first: FoundingSettings) {
     let FoundingSettings { mode, password_file } = first;
     let wanted = mode.or_else(|| app.access.is_reachable().then_some(Mode::Enforce));
     if let Some(mode) = wanted {
-        choose(&app, mode, password_file.as_deref()).await;
+        choose(app, mode, password_file.as_deref()).await;
     }
     if app.access.is_reachable() && app.access.stance() == Stance::Open {
         tracing::warn!(
@@ -50,7 +79,7 @@ pub(crate) async fn run(app: App, first: FoundingSettings) {
     };
     let mut told = None;
     while !access::has_admin(&app.node) {
-        match make_first(&app, &path).await {
+        match make_first(app, &path).await {
             Ok(_) => {}
             Err(why) => {
                 let why = match why {

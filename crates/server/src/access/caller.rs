@@ -262,7 +262,8 @@ impl Caller {
             let (mut denied, mut noted) = (None, None);
             keys.retain(|key| {
                 let place = place(key);
-                if judged.session.rights.may(Action::Read, place) {
+                let action = place.needed(Action::Read);
+                if judged.session.rights.may(action, place) {
                     return true;
                 }
                 // A client has thousands of keys in few groups.
@@ -270,7 +271,7 @@ impl Caller {
                 let refused = if noted.as_ref() == Some(&group) {
                     judged.outcome()
                 } else {
-                    judged.refuse(&group, Action::Read)
+                    judged.refuse(&group, action)
                 };
                 noted = Some(group);
                 refused.map_err(|why| denied = Some(why)).is_ok()
@@ -302,7 +303,11 @@ impl Caller {
     pub(crate) fn sees(&self, key: &impl Resource) -> bool {
         self.judged.as_ref().is_none_or(|judged| {
             let place = key.place();
-            judged.session.rights.may(Action::Read, place) || judged.shows(place)
+            let (rights, action) = (&judged.session.rights, place.needed(Action::Read));
+            // In observe mode, listing the migration state is no denial that should block `auth enforce`.
+            rights.may(action, place)
+                || !judged.is_enforced && rights.may(Action::Read, place)
+                || judged.shows(place)
         })
     }
 
@@ -338,6 +343,11 @@ impl Caller {
     pub(crate) fn can(&self, key: &impl Resource, action: Action) -> bool {
         let place = key.place();
         self.rights().is_none_or(|rights| rights.may(place.needed(action), place))
+    }
+
+    /// Returns whether the caller may read some spelling of a key in upper and lower case. Records no denial.
+    pub(crate) fn can_read_ignoring_case(&self, key: &impl Resource) -> bool {
+        self.rights().is_none_or(|rights| rights.may_ignoring_case(Action::Read, key.place()))
     }
 
     /// Whether the caller may write a key. Nothing is noted when not.

@@ -21,6 +21,17 @@ pub(crate) enum Mode {
     Enforce,
 }
 
+impl Mode {
+    /// Returns the name used in settings, commands and audit records.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Observe => "observe",
+            Self::Enforce => "enforce",
+        }
+    }
+}
+
 /// The cell [`cell::MODE`]: without a mode nobody has chosen one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Chosen {

@@ -82,6 +82,11 @@ impl Kind {
 
 /// Configurations of this group say how others work in their namespace.
 pub(crate) const RULES_GROUP: &str = "QUORATE";
+/// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace. It names configs
+/// of every namespace.
+pub(crate) const MIGRATION_DATA_ID: &str = "migration.json";
+/// The group of every lock. Locks are always in the public namespace.
+pub(crate) const LOCK_GROUP: &str = "*";
 
 /// A key in the words of permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,10 +98,13 @@ pub(crate) struct Place<'a> {
 }
 
 impl Place<'_> {
-    /// What somebody must be let do here to do this.
+    /// Returns the action that a permission must grant for `action` on this resource.
     pub(crate) fn needed(self, action: Action) -> Action {
-        let is_rule = self.kind == Kind::Config && self.group == RULES_GROUP;
-        if is_rule && action == Action::Write { Action::Administer } else { action }
+        if self.kind != Kind::Config || self.group != RULES_GROUP {
+            return action;
+        }
+        let is_migration = self.namespace == PUBLIC_NAMESPACE && self.name == MIGRATION_DATA_ID;
+        if is_migration || action == Action::Write { Action::Administer } else { action }
     }
 }
 
@@ -249,11 +257,19 @@ impl ResourcePattern {
     }
 }
 
-/// Whether a resource grants anything here.
+/// Returns whether a resource can match anything.
 pub(crate) fn is_understood(resource: &str) -> bool {
     resource == "*"
         || !Area::named(resource).is_empty()
-        || ResourcePattern::parse(resource).is_some()
+        || ResourcePattern::parse(resource).is_some() && !is_unmatchable_lock(resource)
+}
+
+/// Returns whether a resource names locks in a namespace or group that no lock has.
+pub(crate) fn is_unmatchable_lock(resource: &str) -> bool {
+    ResourcePattern::parse(resource).is_some_and(|pattern| {
+        pattern.kind == Some(Kind::Lock)
+            && !(pattern.namespace.covers(PUBLIC_NAMESPACE) && pattern.group.covers(LOCK_GROUP))
+    })
 }
 
 type Grant = (ResourcePattern, Actions);
@@ -342,6 +358,27 @@ impl Rights {
         })
     }
 
+    /// Returns whether an action is granted on some spelling of a resource in upper and lower case.
+    pub(crate) fn may_ignoring_case(&self, action: Action, place: Place<'_>) -> bool {
+        let [namespace, group, name] =
+            [place.namespace, place.group, place.name].map(str::to_lowercase);
+        let matches = |pattern: &str, text: &str| covers(&pattern.to_lowercase(), text);
+        let grants = |(pattern, actions): &Grant| {
+            actions.has(action)
+                && pattern.kind.is_none_or(|kind| kind == place.kind)
+                && matches(&pattern.namespace.text, &namespace)
+                && matches(&pattern.group.text, &group)
+                && matches(&pattern.name.text, &name)
+        };
+        let mut spaces = self.spaces.iter().filter(|(id, _)| matches(id, &namespace));
+        self.is_admin
+            || self.others.iter().any(grants)
+            || spaces.any(|(_, space)| {
+                space.all.has(action)
+                    || space.groups.values().flatten().chain(&space.others).any(grants)
+            })
+    }
+
     /// Whether this may be done to some key.
     pub(crate) fn may_some(&self, action: Action) -> bool {
         self.is_admin || self.some.has(action)
@@ -384,92 +421,7 @@ impl Rights {
     }
 }
 
+// The path is explicit because the benchmarks include this file by its path.
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn place(text: &str) -> Place<'_> {
-        let mut parts = text.splitn(4, [':', '/']);
-        let mut next = || parts.next().unwrap();
-        let (namespace, group, kind) = (next(), next(), next());
-        let all = [Kind::Config, Kind::Naming, Kind::Lock];
-        let kind = all.into_iter().find(|known| known.name() == kind).unwrap();
-        Place { namespace, group, kind, name: next() }
-    }
-
-    #[test]
-    fn patterns_grant_what_they_say_and_no_more() {
-        for (resource, granted, denied) in [
-            (
-                "dev:*:*",
-                "dev:G:config/a dev:G:naming/s dev:X:lock/l",
-                "public:G:config/a dev2:G:config/a",
-            ),
-            (":*:*", "public:G:config/a", "dev:G:config/a"),
-            ("*:*:*", "public:G:config/a dev:G:naming/s", ""),
-            ("*", "public:G:config/a dev:G:naming/s", ""),
-            (
-                "dev:G1:config/*",
-                "dev:G1:config/x",
-                "dev:G1:naming/x dev:G2:config/x dev:G11:config/x",
-            ),
-            (
-                "dev:G1:config/app.yml",
-                "dev:G1:config/app.yml",
-                "dev:G1:config/appXyml dev:G1:config/app.ymlx",
-            ),
-            ("dev:G1:config/orders-*", "dev:G1:config/orders-a", "dev:G1:config/order"),
-            (
-                "dev:*:naming/com.x.*",
-                "dev:G:naming/com.x.S",
-                "dev:G:naming/com.y.S dev:G:config/com.x.S",
-            ),
-            ("d*:G*:*", "dev:G1:config/a", "public:G1:config/a dev:X:config/a"),
-            ("dev:G1:*", "dev:G1:lock/a", "dev:G2:lock/a"),
-            ("dev:.*:config/(a|b)", "", "dev:G:config/a"),
-            ("dev", "", "dev:G:config/a"),
-            ("dev:G:ai/x", "", "dev:G:config/x"),
-            ("nacos/admin", "", "dev:G:config/x"),
-            ("", "", "public:G:config/a"),
-        ] {
-            let mut rights = Rights::default();
-            rights.grant(resource, "r");
-            for (keys, want) in [(granted, true), (denied, false)] {
-                for key in keys.split_whitespace() {
-                    assert_eq!(rights.may(Action::Read, place(key)), want, "{resource} {key}");
-                }
-            }
-            assert!(!rights.may(Action::Write, place("dev:G1:config/x")), "{resource}");
-        }
-    }
-
-    #[test]
-    fn areas_are_granted_one_by_one() {
-        let may = |resource, area, action| {
-            let mut rights = Rights::default();
-            rights.grant(resource, "rw");
-            rights.may_in(area, action)
-        };
-        assert!(may("cluster/members", Area::Members, Action::Write));
-        assert!(may("nacos/admin", Area::Operations, Action::Write));
-        assert!(may("*", Area::State, Action::Read) && !may("*", Area::State, Action::Write));
-        for area in [Area::Access, Area::Backup, Area::Operations] {
-            assert!(!may("*", area, Action::Read) && !may("cluster/access", area, Action::Read));
-            assert!(Rights::all().may_in(area, Action::Administer));
-        }
-    }
-
-    #[test]
-    fn namespaces_are_known_by_any_right_there() {
-        let mut rights = Rights::default();
-        rights.grant("dev:G:config/a", "r");
-        rights.grant("test-*:*:*", "ra");
-        rights.grant("*:G:config/x", "a");
-        let writes = ["dev", "prod"].map(|it| rights.may_some_in(Action::Write, it));
-        let reads = ["dev", "test-1", "prod"].map(|it| rights.may_some_in(Action::Read, it));
-        assert_eq!((writes, reads), ([false; 2], [true, true, false]));
-        let known = ["dev", "test-1", "prod"].map(|it| (rights.knows(it), rights.administers(it)));
-        assert_eq!(known, [(true, false), (true, true), (true, false)]);
-        assert!(is_understood("*") && is_understood(":*:*") && !is_understood("a:b+:*"));
-    }
-}
+#[path = "rules/tests.rs"]
+mod tests;

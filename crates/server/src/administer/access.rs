@@ -116,6 +116,9 @@ impl AccessTask {
                 for warning in answer["warnings"].as_array().into_iter().flatten() {
                     complain(&show::text(warning));
                 }
+                if let Some(notice) = revocation_notice(&change) {
+                    complain(&notice);
+                }
                 Ok(match answer["secret"].as_str() {
                     _ if is_json => format!("{answer:#}\n"),
                     Some(secret) => format!("{secret}\n"),
@@ -123,6 +126,21 @@ impl AccessTask {
                 })
             }
         }
+    }
+}
+
+/// Returns what an operator must know about running clients after a change that revokes login tokens.
+fn revocation_notice(change: &Value) -> Option<String> {
+    const OLD_CLIENTS: &str = "Java clients older than 2.5 do not log in again after a 403. They recover at \
+        their next scheduled login, within 10 minutes (within token_ttl if they last logged in to an earlier \
+        release); restart them to recover sooner";
+    match change["setDisabled"]["isDisabled"].as_bool() {
+        Some(true) => Some(format!(
+            "tokens from password logins are revoked, and `quorate user enable` does not restore them. \
+             {OLD_CLIENTS}"
+        )),
+        Some(false) => Some(format!("clients of this user must log in again. {OLD_CLIENTS}")),
+        None => None,
     }
 }
 

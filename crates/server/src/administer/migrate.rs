@@ -28,13 +28,10 @@ use super::import::{self, credentials};
 use super::nacos::{NAMESPACES, Nacos};
 use super::show::{row, table};
 use super::{FAILED, Printout, UNKNOWN, finish_with, tables};
-use crate::access::rules::RULES_GROUP;
+use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
 
 /// Requests that are on their way at one time, to either side.
 const AT_ONCE: usize = 16;
-
-/// The configuration that is here while something follows.
-const MARKER: &str = "migration.json";
 
 /// Where it is moved from.
 #[derive(Debug)]
@@ -77,11 +74,23 @@ pub(crate) struct MigrateTask {
 
 /// The name of the marker.
 fn marker() -> Name {
-    Name::new(PUBLIC, RULES_GROUP, MARKER)
+    Name::new(PUBLIC, RULES_GROUP, MIGRATION_DATA_ID)
 }
 
-fn is_marker(name: &Name) -> bool {
-    *name == marker()
+/// Returns whether a config is left out of the migration. Writing this group requires the `a` action in Quorate
+/// but only `w` in Nacos, so migrating it would let any Nacos writer change validation rules.
+fn is_reserved(name: &Name) -> bool {
+    name.group == RULES_GROUP
+}
+
+/// Returns the report line for a reserved config. The migration's own state needs none.
+fn reserved_note(name: &Name) -> Option<String> {
+    (is_reserved(name) && *name != marker()).then(|| {
+        format!(
+            "{name}: not migrated, because group {RULES_GROUP} is reserved; review it and publish it with \
+             quorate config"
+        )
+    })
 }
 
 impl MigrateTask {

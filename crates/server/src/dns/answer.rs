@@ -85,11 +85,17 @@ fn fill(
     if asked.query_class != DNSClass::IN {
         return Ok(ResponseCode::Refused);
     }
-    let meaning = names.find(&app.node, &asked.name)?;
-    let may_not = |service: &ServiceKey| caller.may::<Read, _>(service.clone()).is_err();
-    if meaning == Meaning::Foreign
-        || matches!(&meaning, Meaning::Service(service) if may_not(service))
-    {
+    let meaning = names.find(app, caller, &asked.name)?;
+    // `may` also records the denial.
+    let is_refused = match &meaning {
+        Meaning::Foreign => true,
+        Meaning::Service(service) => caller.may::<Read, _>(service.clone()).is_err(),
+        // Permissions that have not been replicated yet are no reason for a denial.
+        Meaning::Denied(_) if !app.node.has_started() => return Ok(ResponseCode::ServFail),
+        Meaning::Denied(name) => caller.may::<Read, _>(name.clone()).is_err(),
+        Meaning::Zone | Meaning::Address(_) | Meaning::Between | Meaning::Unknown => false,
+    };
+    if is_refused {
         return Ok(ResponseCode::Refused);
     }
     // A node that has just started knows too little: clients ask another one.
@@ -110,7 +116,11 @@ fn fill(
         Meaning::Service(service) => {
             is_known = instances(app, &Allowed::by_server(service), asked, response);
         }
-        Meaning::Zone | Meaning::Between | Meaning::Unknown | Meaning::Foreign => {}
+        Meaning::Zone
+        | Meaning::Between
+        | Meaning::Unknown
+        | Meaning::Foreign
+        | Meaning::Denied(_) => {}
     }
     if response.answers.is_empty() {
         response.authorities.extend(soa(&asked.name));

@@ -5,6 +5,8 @@
 //!
 //! And those of the reference since 3.3: `<service>.nacos.` and `<service>.<group>.nacos.`, of the public
 //! namespace; without a group, of the default one.
+//!
+//! Names are resolved among the services that the `dns` role may read, so no response depends on any other service.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -16,10 +18,10 @@ use parking_lot::Mutex;
 use quorate_core::key::PUBLIC_NAMESPACE;
 use quorate_core::kind::cell::SEPARATOR;
 use quorate_core::naming::ServiceKey;
-use quorate_raft::node::Node;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::access::{Action, Caller, Kind, Place, Resource};
 use crate::app::{App, NoWalk};
 use crate::operations::naming::services;
 use crate::operations::waited::IsWaited;
@@ -53,6 +55,33 @@ pub(super) enum Meaning {
     Between,
     /// There is nothing.
     Unknown,
+    /// A name that the caller may not read, whether or not the service exists.
+    Denied(QueriedName),
+}
+
+/// The resource that a query names, as the client spelled it. A missing group or service is `*`, which only a
+/// permission for all groups or services matches.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct QueriedName {
+    namespace: String,
+    group: String,
+    service: String,
+}
+
+impl QueriedName {
+    /// Parses the result of [`joined`].
+    fn new(text: &str) -> Self {
+        let mut parts = text.splitn(3, SEPARATOR);
+        let mut next = || parts.next().unwrap_or("*").to_owned();
+        Self { namespace: next(), group: next(), service: next() }
+    }
+}
+
+impl Resource for QueriedName {
+    fn place(&self) -> Place<'_> {
+        let Self { namespace, group, service } = self;
+        Place { namespace, group, kind: Kind::Naming, name: service }
+    }
 }
 
 /// Services by their names in lower case, and the names above them.
@@ -60,6 +89,8 @@ pub(super) enum Meaning {
 struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
     read: Option<Instant>,
+    /// Version of the permissions by which the services were selected.
+    access_changes: u64,
 }
 
 /// The names that are known were read too long ago to tell: [`Names::renew`] them.
@@ -88,9 +119,13 @@ impl Names {
             if known.lock().read != seen {
                 return;
             }
-            let names = read(is_waited.during(services::known(&app.node, None)));
+            // Read the version first, so that a concurrent change invalidates this index.
+            let access_changes = app.access.changes();
+            let caller = app.access.caller_of_dns(Ipv4Addr::UNSPECIFIED.into());
+            let services = is_waited.during(services::known(&app.node, None));
+            let names = read(services.filter(|service| caller.can(service, Action::Read)));
             if is_waited.holds() {
-                let renewed = NameIndex { names, read: Some(Instant::now()) };
+                let renewed = NameIndex { names, read: Some(Instant::now()), access_changes };
                 // Freed without the lock.
                 let _before = std::mem::replace(&mut *known.lock(), renewed);
             }
@@ -99,11 +134,11 @@ impl Names {
     }
 
     /// What a name stands for.
-    pub(super) fn find(&self, node: &Node, name: &Name) -> Result<Meaning, Old> {
+    pub(super) fn find(&self, app: &App, caller: &Caller, name: &Name) -> Result<Meaning, Old> {
         let labels: Vec<&[u8]> = name.iter().collect();
         let Some((zone, labels)) = labels.split_last() else { return Ok(Meaning::Foreign) };
         if zone.eq_ignore_ascii_case(OF_NACOS) {
-            return self.find_public(node, labels);
+            return self.find_public(app, caller, labels);
         }
         if !zone.eq_ignore_ascii_case(ZONE) {
             return Ok(Meaning::Foreign);
@@ -114,42 +149,60 @@ impl Names {
                 Ok(address_of(address).map_or(Meaning::Unknown, Meaning::Address))
             }
             [kind] if kind.eq_ignore_ascii_case(ADDRESSES) => Ok(Meaning::Between),
-            _ => self.find_service(node, labels),
+            _ => self.find_service(app, caller, labels),
         }
     }
 
     /// What the reference's form of a name stands for. What is no group is a part of the service's name.
-    fn find_public(&self, node: &Node, labels: &[&[u8]]) -> Result<Meaning, Old> {
+    fn find_public(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
         if labels.is_empty() {
             return Ok(Meaning::Zone);
         }
         let public = PUBLIC_NAMESPACE.as_bytes();
-        let grouped = self.find_service(node, &[labels, &[public][..]].concat())?;
+        let grouped = self.find_service(app, caller, &[labels, &[public][..]].concat())?;
         if matches!(grouped, Meaning::Service(_)) {
             return Ok(grouped);
         }
         let ungrouped =
-            self.find_service(node, &[labels, &[DEFAULT_GROUP, public][..]].concat())?;
-        Ok(if ungrouped == Meaning::Unknown { grouped } else { ungrouped })
+            self.find_service(app, caller, &[labels, &[DEFAULT_GROUP, public][..]].concat())?;
+        Ok(match (grouped, ungrouped) {
+            (Meaning::Denied(_), ungrouped) => ungrouped,
+            (grouped, Meaning::Unknown | Meaning::Denied(_)) => grouped,
+            (_, ungrouped) => ungrouped,
+        })
     }
 
     /// What a name stands for that ends with its namespace.
-    fn find_service(&self, node: &Node, labels: &[&[u8]]) -> Result<Meaning, Old> {
+    fn find_service(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
         let Some(text) = joined(labels) else { return Ok(Meaning::Unknown) };
-        Ok(match self.look_up(&text.to_lowercase())? {
+        Ok(match self.look_up(&text.to_lowercase(), app.access.changes())? {
             Some(Some(service)) => Meaning::Service(service),
             Some(None) => Meaning::Between,
             None => match ServiceKey::from_record(&text) {
-                Ok(service) if services::is_known(node, &service) => Meaning::Service(service),
-                Ok(_) | Err(_) => Meaning::Unknown,
+                Ok(service)
+                    if caller.can(&service, Action::Read)
+                        && services::is_known(&app.node, &service) =>
+                {
+                    Meaning::Service(service)
+                }
+                Ok(_) | Err(_) => {
+                    let name = QueriedName::new(&text);
+                    if caller.can_read_ignoring_case(&name) {
+                        Meaning::Unknown
+                    } else {
+                        Meaning::Denied(name)
+                    }
+                }
             },
         })
     }
 
-    fn look_up(&self, text: &str) -> Result<Option<Option<ServiceKey>>, Old> {
+    fn look_up(&self, text: &str, access_changes: u64) -> Result<Option<Option<ServiceKey>>, Old> {
         let known = self.known.lock();
         let fresh = if known.names.contains_key(text) { OLD } else { FRESH };
-        if known.read.is_none_or(|read| read.elapsed() > fresh) {
+        if known.access_changes != access_changes
+            || known.read.is_none_or(|read| read.elapsed() > fresh)
+        {
             return Err(Old);
         }
         Ok(known.names.get(text).cloned())

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::body::Body;
-use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
 use hyper::http::request::Parts;
 use serde::Serialize;
 
@@ -20,10 +20,18 @@ use super::{body, caller, credentials};
 use crate::access::{Caller, Credentials, LoggedIn, NO_TOKEN, Stance};
 use crate::app::App;
 use crate::audit::{AuditEvent, Outcome};
+use crate::operations::access::has_user;
 use crate::text::pairs::Pairs;
 
 /// Seconds after which those log in again who got no token: by then they may be known.
 const AGAIN_AFTER: u64 = 600;
+/// Longest `tokenTtl` reported to Java clients, in seconds. The token itself stays valid for `token_ttl`.
+///
+/// nacos-client before 2.5.0 does not log in again after a 403, only when `tokenTtl` has nearly passed. This limit
+/// bounds its outage after its token is revoked. The login request does not reveal the client's version.
+const MAX_JAVA_TTL: u64 = 600;
+/// Recorded in place of a user name that does not exist. No real name contains a space.
+const UNKNOWN_USER: &str = "(unknown user)";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -80,10 +88,14 @@ async fn log_in(app: &App, peer: IpAddr, head: &Parts, body: &[u8]) -> Result<Re
     };
     let is_open = matches!(app.access.stance(), Stance::Open | Stance::Observing);
     if logged_in.is_some() || app.access.stance() != Stance::Open {
-        note(app, peer, head, &name, logged_in.is_some());
+        // Any other text in this field may be a password or a token.
+        let is_safe = logged_in.is_some() || name.is_empty() || has_user(&app.node, &name);
+        note(app, peer, head, if is_safe { &name } else { UNKNOWN_USER }, logged_in.is_some());
     }
     Ok(match logged_in {
-        Some(LoggedIn { token, ttl, is_admin }) => told(&name, &token, ttl, is_admin),
+        Some(LoggedIn { token, ttl, is_admin }) => {
+            told(&name, &token, reported_ttl(&head.headers, ttl), is_admin)
+        }
         None if is_open => {
             let name = if name.is_empty() { "nacos" } else { &name };
             told(name, NO_TOKEN, AGAIN_AFTER, true)
@@ -97,7 +109,15 @@ async fn log_in(app: &App, peer: IpAddr, head: &Parts, body: &[u8]) -> Result<Re
     })
 }
 
-/// For the audit log. Who is refused has not proven to be anybody.
+/// Returns the `tokenTtl` for a login response: see [`MAX_JAVA_TTL`].
+fn reported_ttl(headers: &HeaderMap, ttl: u64) -> u64 {
+    // nacos-client sets no agent on its login request, so the JDK's default is sent.
+    let agent = caller::header(headers, &USER_AGENT).unwrap_or_default();
+    let is_java = agent.starts_with("Java/") || agent.starts_with("Nacos-Java-Client");
+    if is_java { ttl.min(MAX_JAVA_TTL) } else { ttl }
+}
+
+/// Records a login attempt in the audit log. `name` must not be unverified client input.
 fn note(app: &App, peer: IpAddr, head: &Parts, name: &str, is_known: bool) {
     let address = caller::proven_address(app, &head.headers, peer);
     let client = Client { peer, address, caller: Caller::anybody(), is_noted: true };

@@ -17,7 +17,7 @@ use super::response::{PLAIN_JSON, Refused, Response, error_page, json as answer_
 use super::users::may_here;
 use super::{body, caller};
 use crate::access::records::{Issuer, Mode, Permission, Role};
-use crate::access::rules::is_understood;
+use crate::access::rules::{is_understood, is_unmatchable_lock};
 use crate::access::{Busy, LATELY_MS, RefusalSummary, Stance};
 use crate::app::App;
 use crate::ask::{Question, ask_all, ask_and_count};
@@ -323,7 +323,8 @@ async fn grant(
     permission: &Permission,
 ) -> Result<Vec<String>, EditError> {
     let resource = &permission.resource;
-    if !is_understood(resource) {
+    // `access::grant` rejects lock resources with a more specific message.
+    if !is_understood(resource) && !is_unmatchable_lock(resource) {
         return Err(EditError::Refused(format!(
             "{resource} grants nothing: write NAMESPACE:GROUP:config/NAME, with naming or \
              lock for config and * for any characters, or cluster/AREA"

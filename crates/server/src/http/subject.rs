@@ -1,7 +1,7 @@
 //! What a request of an operator is about, for the audit log: told by the dialect that has read it.
 
 use hyper::http::request::Parts;
-use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::body;
 use super::client::Client;
@@ -39,6 +39,10 @@ const NAMES: [&str; 26] = [
     "maxSize",
 ];
 
+/// JSON fields whose values are not recorded. Instance metadata can hold credentials: Spring Boot Admin reads
+/// `user.password` from it.
+const SECRET_FIELDS: [&str; 4] = ["metadata", "username", "password", "accessToken"];
+
 /// It travels with the answer.
 #[derive(Clone)]
 pub(super) struct AuditSubject(String);
@@ -53,14 +57,18 @@ impl AuditSubject {
         let pairs = Pairs::parse(head.uri.query().unwrap_or_default(), form).ok()?;
         let said = NAMES.iter().filter_map(|name| Some((name, pairs.first(name).ok().flatten()?)));
         let said = said.filter(|(_, value)| !value.trim().is_empty());
-        let said: Vec<_> = said.map(|(name, value)| format!("{name}={value}")).collect();
+        let said: Vec<_> = said
+            .map(|(name, value)| {
+                let redacted = redacted_json(value.as_bytes());
+                format!("{name}={}", redacted.as_deref().unwrap_or(&value))
+            })
+            .collect();
         Some(Self(said.join(" ")))
     }
 
-    /// By a body in JSON that holds no secret. Anything else is not noted: forms may say who asks.
+    /// Describes a request by its JSON body. Other bodies are not recorded, because a form may hold credentials.
     pub(super) fn of_body(client: &Client, bytes: &[u8]) -> Option<Self> {
-        let is_json = client.is_noted && serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
-        is_json.then(|| Self(String::from_utf8_lossy(bytes).into_owned()))
+        client.is_noted.then(|| redacted_json(bytes)).flatten().map(Self)
     }
 
     pub(super) fn tell(subject: Option<Self>, response: &mut Response) {
@@ -72,6 +80,37 @@ impl AuditSubject {
     pub(super) fn into_text(self) -> String {
         self.0
     }
+}
+
+/// Returns a JSON document without credentials and metadata values, or `None` if it is not JSON.
+fn redacted_json(bytes: &[u8]) -> Option<String> {
+    let mut document: Value = serde_json::from_slice(bytes).ok()?;
+    Some(if redact(&mut document, false) {
+        document.to_string()
+    } else {
+        String::from_utf8_lossy(bytes).into_owned()
+    })
+}
+
+/// Masks the values below [`SECRET_FIELDS`], and returns whether there were any. Keys and nulls stay, so the record
+/// still shows which entries were set or removed.
+fn redact(value: &mut Value, is_secret: bool) -> bool {
+    let mut is_changed = false;
+    match value {
+        Value::Object(fields) => {
+            for (name, value) in fields {
+                is_changed |= redact(value, is_secret || SECRET_FIELDS.contains(&name.as_str()));
+            }
+        }
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| is_changed |= redact(item, is_secret))
+        }
+        Value::String(_) | Value::Number(_) if is_secret => {
+            (*value, is_changed) = ("***".into(), true)
+        }
+        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
+    }
+    is_changed
 }
 
 /// In an answer whose status says that all is well, as old generations have it.

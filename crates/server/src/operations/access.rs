@@ -16,6 +16,7 @@ use crate::access::records::{
     self, ApiToken, Chosen, Credential, Mode, Permission, Role, User, mode_cell, role_cell,
     token_cell, user_cell,
 };
+use crate::access::rules::is_unmatchable_lock;
 use crate::access::tokens::{api_token, digest_of, random_id};
 use crate::access::{ANONYMOUS, Access, DNS, LONGEST_BYTES};
 use crate::clock;
@@ -125,6 +126,11 @@ pub(crate) async fn create_first(edit: Edit<'_>, password: &str) -> Result<bool,
 
 fn is_administered(state: &State) -> bool {
     records::all::<User>(state, Table::User).any(|(_, user, _)| user.is_admin && !user.is_disabled)
+}
+
+/// Returns whether a local user has this name.
+pub(crate) fn has_user(node: &Node, name: &str) -> bool {
+    node.store().look(|state| state.cell(&user_cell(name)).is_some())
 }
 
 /// Whether somebody is an administrator.
@@ -351,6 +357,12 @@ pub(crate) async fn grant(
     }
     if resource.is_empty() || resource.len() > LONGEST_RESOURCE {
         return refused(format!("resource: 1 to {LONGEST_RESOURCE} bytes are allowed"));
+    }
+    if is_unmatchable_lock(resource) {
+        return refused(format!(
+            "resource {resource} can never match a lock: locks have no namespace or group; use \
+             public:*:lock/NAME"
+        ));
     }
     edit.make(("role grant", &format!("{role}: {resource} {action}")), |state| {
         let (mut held, at) = match held::<Role>(state, &role_cell(role)) {

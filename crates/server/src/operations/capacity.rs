@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::naming::agreed;
 use super::rewrite::rewrite;
+use crate::access::{Action, Caller};
 use crate::failure::{ExceededCapacity, Failure, Subject};
 
 /// What the cells of capacities begin with.
@@ -73,21 +74,25 @@ impl CapacityOwner {
         namespace.into_iter().chain(group)
     }
 
-    /// How many configurations it holds; counts no further than this.
-    fn usage(&self, state: &State, most: usize) -> usize {
+    /// Counts the configs that pass `filter`, up to `limit`.
+    fn usage(&self, state: &State, limit: usize, filter: impl Fn(&GroupKey) -> bool) -> usize {
         match self {
-            Self::Namespace(id) => state.configs_in(id).take(most).count(),
+            Self::Namespace(id) => {
+                state.configs_in(id).filter(|(key, _)| filter(key)).take(limit).count()
+            }
             Self::Group(group) => {
-                state.configs_of(&NamespaceId::public(), group).take(most).count()
+                let public = NamespaceId::public();
+                state.configs_of(&public, group).filter(|(key, _)| filter(key)).take(limit).count()
             }
         }
     }
 }
 
-/// What was set for somebody, and how many configurations there are.
-pub(crate) fn standing(node: &Node, holder: &CapacityOwner) -> (Capacity, usize) {
+/// Returns the limits of a namespace or group, and the number of its configs that the caller may read.
+pub(crate) fn standing(node: &Node, holder: &CapacityOwner, caller: &Caller) -> (Capacity, usize) {
     let state = node.store().freeze();
-    (read(&state, holder).unwrap_or_default(), holder.usage(&state, usize::MAX))
+    let usage = holder.usage(&state, usize::MAX, |key| caller.can(key, Action::Read));
+    (read(&state, holder).unwrap_or_default(), usage)
 }
 
 /// What was set for somebody; `None` when nothing was.
@@ -183,7 +188,7 @@ fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), Failure> {
             continue;
         }
         let most = usize::try_from(quota).unwrap_or(usize::MAX).saturating_add(1);
-        let usage = i64::try_from(holder.usage(state, most)).unwrap_or(i64::MAX);
+        let usage = i64::try_from(holder.usage(state, most, |_| true)).unwrap_or(i64::MAX);
         let key = usize::try_from(last).ok().and_then(|last| parts.get(last.checked_sub(1)?));
         if let Some((key, _)) = key.filter(|_| usage.saturating_add(more) > quota) {
             let what = match holder {

@@ -25,7 +25,7 @@ pub(crate) async fn set_mode(
     mode: Mode,
     only_undecided: bool,
 ) -> Result<(), EditError> {
-    edit.make(("auth mode", &format!("{mode:?}").to_lowercase()), |state| {
+    edit.make(("auth mode", mode.as_str()), |state| {
         let held = held::<Chosen>(state, &mode_cell());
         let (before, at) = held.map_or((Chosen::default(), None), |(it, at)| (it, Some(at)));
         if before.mode == Some(mode) || only_undecided && before.mode.is_some() {

@@ -17,6 +17,7 @@ use quorate_raft::status::Role;
 use tokio::time::{Instant, sleep};
 
 use super::config::propose;
+use crate::access::rules::LOCK_GROUP;
 use crate::access::{Allowed, Kind, Place, Resource, Write};
 use crate::failure::{Failure, Subject};
 
@@ -60,7 +61,7 @@ impl LockName {
 
 impl Resource for LockName {
     fn place(&self) -> Place<'_> {
-        Place { namespace: PUBLIC_NAMESPACE, group: "*", kind: Kind::Lock, name: &self.0 }
+        Place { namespace: PUBLIC_NAMESPACE, group: LOCK_GROUP, kind: Kind::Lock, name: &self.0 }
     }
 }
 

@@ -15,7 +15,7 @@ use super::inventory::Choice;
 use super::mirror::{ClusterInstances, Mirror};
 use super::persistent::Persistent;
 use super::sides::{Side, Sides, seems_ill, tell};
-use super::{is_marker, marker};
+use super::{is_reserved, marker, reserved_note};
 use crate::access::tokens::random_text;
 use crate::administer::Printout;
 use crate::administer::data::{About, Desk, Live, Name, PUBLIC, publish};
@@ -83,6 +83,8 @@ struct Follower<'a> {
     persistent: Persistent,
     /// What has failed, so that it is told once.
     failed: BTreeSet<String>,
+    /// Reserved configs of the source that have been reported as skipped.
+    skipped: BTreeSet<Name>,
 }
 
 /// The configuration that says that something follows, as this process wrote it last.
@@ -169,6 +171,7 @@ pub(super) async fn follow(
         details: Details::new(!has_seen_details),
         persistent: Persistent::default(),
         failed: BTreeSet::new(),
+        skipped: BTreeSet::new(),
     };
     tell(&format!("follows {url}; quorate migrate finish ends it"));
     let [of_there, of_here] = [Mirror::new(url), Mirror::new("quorate")];
@@ -251,8 +254,9 @@ impl Follower<'_> {
         Ok(ids.chain([PUBLIC.to_owned()]).filter(|id| self.choice.has(id)).collect())
     }
 
+    /// Lists the configs of one side that are synchronized.
     async fn contents(
-        &self,
+        &mut self,
         side: Side,
         namespaces: &BTreeSet<String>,
     ) -> Result<Contents, String> {
@@ -260,7 +264,12 @@ impl Follower<'_> {
         for namespace in namespaces {
             all.extend(side.of(self.sides).configs(namespace).await?);
         }
-        all.retain(|name, _| !is_marker(name));
+        for name in all.keys().filter(|name| side == Side::There && is_reserved(name)) {
+            if let Some(note) = reserved_note(name).filter(|_| self.skipped.insert(name.clone())) {
+                tell(&note);
+            }
+        }
+        all.retain(|name, _| !is_reserved(name));
         Ok(all)
     }
 

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 
 use super::progress::Progress;
-use super::{AT_ONCE, is_marker};
+use super::{AT_ONCE, is_reserved, reserved_note};
 use crate::administer::data::{About, Name, PUBLIC};
 use crate::administer::import::AccessTables;
 use crate::administer::nacos::{ColumnValues, Nacos, NacosService, Release};
@@ -81,7 +81,8 @@ impl Inventory {
             }
         }
         let progress = Progress::new("read configurations", configs.len());
-        let names = configs.into_iter().map(|(name, _)| name).filter(|name| !is_marker(name));
+        all.notes.extend(configs.iter().filter_map(|(name, _)| reserved_note(name)));
+        let names = configs.into_iter().map(|(name, _)| name).filter(|name| !is_reserved(name));
         let read = names.map(|name| async {
             let source = source(nacos, &name, choice.versions).await;
             progress.step();
@@ -195,6 +196,8 @@ impl Inventory {
         }
         all.namespaces.retain(|id, _| choice.has(id));
         all.configs.retain(|name, _| choice.has(&name.namespace));
+        all.notes.extend(all.configs.keys().filter_map(reserved_note));
+        all.configs.retain(|name, _| !is_reserved(name));
         let mut access = |name: &str| rows(name);
         let [users, roles, permissions] = ["users", "roles", "permissions"].map(&mut access);
         if choice.namespaces.is_empty() && !users.is_empty() {

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::inventory::Choice;
 use super::mirror::MARK;
 use super::progress::Progress;
-use super::{AT_ONCE, is_marker, listed, marker, services};
+use super::{AT_ONCE, is_reserved, listed, marker, services};
 use crate::administer::Printout;
 use crate::administer::data::{Desk, Name, PUBLIC};
 use crate::administer::nacos::{Nacos, NacosService};
@@ -71,8 +71,8 @@ async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Verific
         old.extend(there.configs(namespace).await?);
         new.extend(here.configs(namespace).await?);
     }
-    old.retain(|name, _| !is_marker(name));
-    new.retain(|name, _| !is_marker(name));
+    old.retain(|name, _| !is_reserved(name));
+    new.retain(|name, _| !is_reserved(name));
     for (name, md5) in &old {
         match new.get(name) {
             None => compared.only_there.push(name.to_string()),

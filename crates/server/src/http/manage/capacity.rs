@@ -53,7 +53,9 @@ pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     };
     request.client.caller.may_know(namespace)?;
     // To count what there is is to walk over it.
-    let counted = walk(&request.app, move |app, _| Ok(capacity::standing(&app.node, &holder)));
+    let caller = request.client.caller.clone();
+    let counted =
+        walk(&request.app, move |app, _| Ok(capacity::standing(&app.node, &holder, &caller)));
     let (set, usage) = counted.await?;
     let shown = |value: u32, default: u32| if value == 0 { default } else { value };
     let row = json!({

@@ -1,0 +1,104 @@
+//! Access control changes that would otherwise fail silently: revoked tokens, lock grants and the `auth` setting.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Cluster, Options, READY, wait_until};
+use crate::rights::{Guarded, PASSWORD, config, operate, run};
+use crate::secret::secret_file;
+
+#[tokio::test]
+async fn java_client_is_told_to_log_in_every_ten_minutes() {
+    let guarded = Guarded::start(1).await;
+    let form = format!("username=dev&password={PASSWORD}");
+    for (agent, ttl) in
+        [("Java/1.8.0_412", 600), ("Nacos-Java-Client:v2.4.3", 600), ("curl/8", 18_000)]
+    {
+        let headers = [("User-Agent", agent)];
+        let client = guarded.cluster.client(0);
+        let answer = client.post_form("/nacos/v1/auth/users/login", &headers, &form).await.unwrap();
+        let body: Value = serde_json::from_str(answer.text()).unwrap();
+        assert_eq!(body["tokenTtl"], ttl, "{agent}");
+        // The token outlives the reported time, so a client survives a failed login.
+        let path = format!(
+            "/nacos/v3/auth/user/login?accessToken={}",
+            body["accessToken"].as_str().unwrap()
+        );
+        let body: Value =
+            serde_json::from_str(client.call("POST", &path).await.unwrap().text()).unwrap();
+        assert!(body["tokenTtl"].as_u64().unwrap() > 17_000, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn disable_and_enable_warn_about_old_java_clients() {
+    let guarded = Guarded::start(1).await;
+    for command in ["disable", "enable"] {
+        let printed = operate(&guarded.cluster, &["user", command, "dev"]).await;
+        assert!(printed.err.contains("Java clients older than 2.5"), "{printed:?}");
+        assert_eq!(printed.done(), "done\n");
+    }
+}
+
+#[tokio::test]
+async fn node_warns_while_secret_is_rotated() {
+    let home = tempfile::tempdir().unwrap();
+    for (other, expected) in [("old", true), ("new", false)] {
+        let options = Options::default()
+            .with("--cluster-secret-file", secret_file(&home, "new"))
+            .with("--other-cluster-secret-file", secret_file(&home, other));
+        let log = Cluster::alone(&options).await.nodes()[0].log();
+        assert_eq!(log.contains("wait for token_ttl"), expected, "{log}");
+    }
+}
+
+#[tokio::test]
+async fn unmatchable_lock_grant_is_rejected() {
+    let guarded = Guarded::start(1).await;
+    let cluster = &guarded.cluster;
+    for resource in ["dev:*:lock/*", "public:DEFAULT_GROUP:lock/*"] {
+        let error =
+            operate(cluster, &["role", "grant", "developer", resource, "w"]).await.refused();
+        assert!(error.contains("public:*:lock/NAME"), "{error}");
+        for route in ["/nacos/v1/auth/permissions", "/nacos/v3/auth/permission"] {
+            let path = format!("{route}?role=developer&resource={resource}&action=w");
+            let (status, text) = guarded.ask("nacos", "POST", &path).await;
+            assert!(status == 400 && text.contains("public:*:lock/NAME"), "{status} {text}");
+        }
+    }
+    run(cluster, &["role", "grant", "developer", "public:*:lock/*", "w"]).await;
+}
+
+#[tokio::test]
+async fn stored_unmatchable_lock_grant_loads_and_can_be_revoked() {
+    let guarded = Guarded::start(1).await;
+    let cluster = &guarded.cluster;
+    let permissions = json!([{"resource": "dev:*:lock/*", "action": "w"}, {"resource": "dev:*:*", "action": "r"}]);
+    let import =
+        json!({"import": {"users": [], "roles": [{"name": "old", "permissions": permissions}]}});
+    let (headers, body) = ([("accessToken", guarded.token("nacos"))], import.to_string());
+    let answer = cluster.client(0).post_form("/quorate/v1/access", &headers, &body).await.unwrap();
+    assert!(answer.text().contains("dev:*:lock/* w: grants nothing"), "{answer:?}");
+    run(cluster, &["role", "bind", "old", "one"]).await;
+    assert_eq!(guarded.ask("one", "GET", &config("dev", "a")).await.0, 200);
+    assert!(run(cluster, &["role", "list"]).await.contains("dev:*:lock/* (grants nothing)"));
+    run(cluster, &["role", "revoke", "old", "dev:*:lock/*", "w"]).await;
+}
+
+#[tokio::test]
+async fn auth_setting_that_differs_from_cluster_mode_is_logged() {
+    const WARNING: &str = "the auth setting differs";
+    let mut cluster = Cluster::alone(&Options::default().with("--auth", "observe")).await;
+    for mode in ["observe", "enforce"] {
+        cluster.node(0).stop().await;
+        cluster.node(0).set_flag("--auth", mode);
+        cluster.node(0).start();
+        cluster.ready().await;
+    }
+    let log = wait_until("the warning", READY, async || {
+        Some(cluster.nodes()[0].log()).filter(|log| log.contains(WARNING))
+    })
+    .await;
+    let lines: Vec<_> = log.lines().filter(|line| line.contains(WARNING)).collect();
+    let [line] = lines[..] else { panic!("{lines:#?}") };
+    assert!(["WARN", "enforce", "observe"].iter().all(|word| line.contains(word)), "{line}");
+}

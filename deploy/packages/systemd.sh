@@ -73,6 +73,17 @@ within quorate health --data-dir /var/lib/quorate || fail 'the node does not ser
 before=$(within systemctl show --property MainPID quorate)
 within dpkg --install /quorate.deb >/dev/null || fail 'it cannot be installed over itself'
 [ "$(within systemctl show --property MainPID quorate)" != "$before" ] || fail 'an upgrade leaves the old node running'
+# An upgrade finishes even if the node cannot become ready. Nothing listens at these peers.
+within systemctl stop quorate
+within mkdir /etc/systemd/system/quorate.service.d
+printf '[Service]\nEnvironment=%s\n' \
+  'QUORATE_DATA_DIR=/var/lib/quorate/no-quorum QUORATE_PEERS=127.0.0.1:7848,127.0.0.1:17848,127.0.0.1:27848' |
+  within tee /etc/systemd/system/quorate.service.d/no-quorum.conf >/dev/null
+within systemctl daemon-reload
+within systemctl start --no-block quorate
+sleep 2
+output=$(within timeout 120 dpkg --install /quorate.deb 2>&1) || fail "an upgrade without a quorum blocks: $output"
+[[ $output == *'is not ready after'* ]] || fail "an upgrade without a quorum prints no warning: $output"
 within dpkg --remove quorate >/dev/null || fail 'it cannot be removed'
 ! within systemctl is-active --quiet quorate || fail 'a removed node runs'
 within test -e /var/lib/quorate/node.json || fail 'what was stored is gone'

@@ -52,6 +52,7 @@ mod secret;
 mod server_list;
 mod services;
 mod settings;
+mod systemd;
 mod targets;
 mod tls;
 mod tls_files;

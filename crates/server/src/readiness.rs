@@ -19,8 +19,15 @@ pub(crate) async fn tell(app: App) {
     say(&[NotifyState::Ready, NotifyState::Status("serves")]);
 }
 
+/// Reports that the process is about to exit.
 pub(crate) fn tell_of_end() {
     say(&[NotifyState::Stopping]);
+}
+
+/// Reports that the process is about to re-execute under the same PID. `STOPPING=1` would start systemd's stop
+/// timer, which a later `READY=1` does not cancel.
+pub(crate) fn notify_restart() {
+    say(&[NotifyState::Status("restarting to join a cluster")]);
 }
 
 fn say(states: &[NotifyState<'_>]) {

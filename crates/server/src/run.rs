@@ -165,13 +165,18 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
         () = node.starts_anew() => Ok(NodeEnd::Anew),
         failure = node.failed() => Err(failure),
     };
-    readiness::tell_of_end();
+    if end == Ok(NodeEnd::Anew) {
+        readiness::notify_restart();
+    } else {
+        readiness::tell_of_end();
+    }
     let stopped = tokio::time::timeout(STOP_LIMIT, stop_all(&app, &stop, &tasks, end.is_ok()));
     if stopped.await.is_err() {
         tracing::warn!("stopping took too long: ending all the same");
     }
     // A signal that came meanwhile counts.
     if end == Ok(NodeEnd::Anew) && stopping.told().now_or_never().is_some() {
+        readiness::tell_of_end();
         end = Ok(NodeEnd::Told);
     }
     end.map_err(|failure| anyhow::anyhow!("this node can serve no more: {failure}"))
@@ -303,12 +308,12 @@ fn edge(config: &Config) -> app::Edge {
     app::Edge {
         context_path: config.context_path.clone(),
         trusted_proxies: config.trusted_proxies.clone(),
+        trusted_proxy_header: config.trusted_proxy_header,
         tls: config.tls.clone(),
     }
 }
 
 fn naming_settings(config: &Config, ports: &Ports) -> naming::NamingSettings {
-        trusted_proxy_header: config.trusted_proxy_header,
     let limits = &config.limits;
     naming::NamingSettings {
         merge_window: limits.push_merge_window,
@@ -383,6 +388,14 @@ async fn access_settings(
         tracing::warn!(
             "cluster_secret_file begins with a byte order mark, which is a part of the secret: copy the same file \
              to all nodes"
+        );
+    }
+    if secrets.first() != secrets.last() {
+        tracing::warn!(
+            token_ttl = ?config.token_ttl,
+            "cluster secret rotation in progress; after every node has the new secret as cluster_secret_file, wait \
+             for token_ttl before you remove other_cluster_secret_file. Removing it earlier revokes login tokens, \
+             and Java clients older than 2.5 get 403 until their next scheduled login"
         );
     }
     if config.token_key.is_some() {

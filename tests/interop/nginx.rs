@@ -132,7 +132,7 @@ async fn trusted_proxy_sets_only_x_forwarded_for() {
 async fn trusted_proxy_sets_only_configured_header() {
     for (header, directive) in [("X-Real-IP", REAL_IP), ("Forwarded", FORWARDED)] {
         let options = observing().with("--trusted-proxies", "127.0.0.1");
-        check(options.with("--trusted-proxy-header", header), directive, CLIENT).await;
+        check(options.with("--client-address-header", header), directive, CLIENT).await;
     }
 }
 

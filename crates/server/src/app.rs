@@ -46,7 +46,7 @@ pub(crate) struct Edge {
     pub(crate) context_path: String,
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
-    pub(crate) trusted_proxy_header: ProxyHeader,
+    pub(crate) client_address_header: ProxyHeader,
     /// For the ports of clients.
     pub(crate) tls: Option<Arc<Tls>>,
 }

@@ -50,7 +50,7 @@ pub(crate) struct Config {
     pub(crate) http_idle_timeout: Duration,
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
-    pub(crate) trusted_proxy_header: ProxyHeader,
+    pub(crate) client_address_header: ProxyHeader,
     /// Where instances are checked; empty: as follows from the rights.
     pub(crate) probe_networks: Vec<IpNet>,
     /// For the HTTP and the gRPC port.
@@ -195,7 +195,7 @@ impl Config {
             reader.value("context_path", context_path).unwrap_or_else(|| "/nacos".to_owned());
         let http_idle_timeout = reader.time("http_idle_timeout", 1000..=3_600_000, 90_000);
         let trusted_proxies = reader.value("trusted_proxies", networks).unwrap_or_default();
-        let proxy_header = reader.value("trusted_proxy_header", ProxyHeader::parse);
+        let proxy_header = reader.value("client_address_header", ProxyHeader::parse);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
         let tls = reader.tls();
         let grpc_listen = reader.derived_listen("grpc_listen", &http_listen, 1000);
@@ -249,15 +249,13 @@ impl Config {
             .value("log", log::filter)
             .unwrap_or_else(|| settings::default_of("log").to_owned());
         let log_format = reader.value("log_format", log::form).unwrap_or(LogFormat::Text);
-        let limits = LimitSettings::read(reader);
-        let raft = RaftSettings::read(reader);
         Self {
             data_dir,
             http_listen,
             context_path,
             http_idle_timeout,
             trusted_proxies,
-            trusted_proxy_header: proxy_header.unwrap_or_default(),
+            client_address_header: proxy_header.unwrap_or_default(),
             probe_networks,
             tls,
             grpc_listen,
@@ -286,8 +284,8 @@ impl Config {
             other_cluster_secret,
             log,
             log_format,
-            limits,
-            raft,
+            limits: LimitSettings::read(reader),
+            raft: RaftSettings::read(reader),
             names: reader.names.clone(),
         }
     }

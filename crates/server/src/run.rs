@@ -308,7 +308,7 @@ fn edge(config: &Config) -> app::Edge {
     app::Edge {
         context_path: config.context_path.clone(),
         trusted_proxies: config.trusted_proxies.clone(),
-        trusted_proxy_header: config.trusted_proxy_header,
+        client_address_header: config.client_address_header,
         tls: config.tls.clone(),
     }
 }

@@ -55,7 +55,7 @@ settings! {
          send a request into one that closes";
     "trusted_proxies" "trusted-proxies" "QUORATE_TRUSTED_PROXIES" "NETWORK,..." "none"
         "Networks of the reverse proxies that may report a client's address, such as 10.0.0.0/8";
-    "trusted_proxy_header" "trusted-proxy-header" "QUORATE_TRUSTED_PROXY_HEADER" "HEADER" "auto"
+    "client_address_header" "client-address-header" "QUORATE_CLIENT_ADDRESS_HEADER" "HEADER" "auto"
         "Header that the trusted proxies set: X-Forwarded-For, X-Real-IP, Forwarded or auto";
     "probe_networks" "probe-networks" "QUORATE_PROBE_NETWORKS" "NETWORK,..." "all; where rights count, none of this machine's own"
         "Where persistent instances are checked, such as 10.0.0.0/8: others keep the health that they were \

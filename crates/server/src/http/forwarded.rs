@@ -34,7 +34,7 @@ pub(super) fn normalize<B>(request: &mut Request<B>, peer: IpAddr, edge: &Edge) 
         request.headers_mut().append(VIA, HeaderValue::from_static("1.0 unknown"));
     }
     if !edge.trusted_proxies.is_empty() {
-        resolve(request.headers_mut(), peer, &edge.trusted_proxies, edge.trusted_proxy_header);
+        resolve(request.headers_mut(), peer, &edge.trusted_proxies, edge.client_address_header);
     }
 }
 
@@ -85,7 +85,7 @@ fn warn_of_real_ip() {
     WARNED.call_once(|| {
         tracing::warn!(
             "a trusted proxy sent X-Real-IP without X-Forwarded-For, so its clients can forge their address; \
-             set trusted_proxy_header to X-Real-IP, or make the proxy set X-Forwarded-For"
+             set client_address_header to X-Real-IP, or make the proxy set X-Forwarded-For"
         );
     });
 }

@@ -132,6 +132,8 @@ pub(super) enum Fault {
     Malformed(&'static str),
     #[error("format {0} is not known to this release")]
     Format(u32),
+    #[error("an earlier release stored a key with a zero byte; one rebuild converts it")]
+    UnescapedKey,
     #[error("sled panicked: {0}")]
     Panicked(String),
     #[error("earlier openings never ended")]

@@ -2,7 +2,7 @@
 //!
 //! `f` format, `h` header, then one entry for each row: `c` + group key text, `o` + origin id, `g` +
 //! group key text + 0x02 + name of the release, `n` + namespace, `v` + table +
-//! name of a cell. History is beside (`past`).
+//! name of a cell. Zero bytes in text are escaped ([`text_key`]). History is beside (`past`).
 //! An entry's value is `tag | crc32c | row`, or, for a row over [`CHUNK_BYTES`],
 //! `tag | crc32c | length | chunks` with the row cut into the keys that follow it. The checksum
 //! covers key and row, and the header counts and sums all checksums: a row that is missing, stale
@@ -33,9 +33,25 @@ const CHUNK_BYTES_U32: u32 = 6 * 1024;
 const WHOLE: u8 = 0;
 const CHUNKED: u8 = 1;
 
+/// Replaces a zero byte in the text of a key. UTF-8 never contains it, so keys stay distinct.
+const ESCAPED_ZERO: u8 = 0xff;
+
+/// Joins the parts of a key that contains text. Zero bytes are escaped, because [`chunk_key`] uses
+/// one as its separator.
+fn text_key(parts: &[&[u8]]) -> Vec<u8> {
+    let mut key = parts.concat();
+    key.iter_mut().filter(|byte| **byte == 0).for_each(|byte| *byte = ESCAPED_ZERO);
+    key
+}
+
+/// Returns whether an earlier release stored this entry's key without escaping its zero bytes.
+pub(super) fn is_unescaped(entry: &[u8]) -> bool {
+    matches!(entry.first(), Some(b'c' | b'g' | b'n' | b'v')) && entry.contains(&0)
+}
+
 /// Key of a configuration's entry.
 pub(super) fn config_key(key: &GroupKey) -> Vec<u8> {
-    [b"c", key.as_str().as_bytes()].concat()
+    text_key(&[b"c", key.as_str().as_bytes()])
 }
 
 /// Key of an origin's entry.
@@ -45,7 +61,7 @@ pub(super) fn origin_key(id: u64) -> Vec<u8> {
 
 /// Key of a gray release's entry.
 fn gray_key(key: &GroupKey, name: &str) -> Vec<u8> {
-    [b"g", key.as_str().as_bytes(), b"\x02", name.as_bytes()].concat()
+    text_key(&[b"g", key.as_str().as_bytes(), b"\x02", name.as_bytes()])
 }
 
 /// Key of a history record's entry.
@@ -55,16 +71,16 @@ fn history_key(id: u64) -> Vec<u8> {
 
 /// Key of a namespace's entry.
 fn namespace_key(id: &str) -> Vec<u8> {
-    [b"n", id.as_bytes()].concat()
+    text_key(&[b"n", id.as_bytes()])
 }
 
 /// Key of a cell's entry.
 fn cell_key(key: &CellKey) -> Vec<u8> {
-    [b"v", [key.table as u8].as_slice(), key.name.as_bytes()].concat()
+    text_key(&[b"v", &[key.table as u8], key.name.as_bytes()])
 }
 
-/// Key of a chunk. Sorts after its entry and before the next one: no text in a key has a zero
-/// byte, and keys with a number have one length.
+/// Key of a chunk. Sorts after its entry and before the next one: [`text_key`] leaves no zero
+/// byte in a key, and keys with a number have one length.
 pub(super) fn chunk_key(entry: &[u8], index: u32) -> Vec<u8> {
     [entry, &[0], &index.to_be_bytes()].concat()
 }

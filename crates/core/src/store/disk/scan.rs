@@ -39,6 +39,10 @@ pub(super) fn read_sliced(dir: &Path, options: &DiskOptions, slice: u64) -> Resu
         if *key == *FORMAT_KEY || *key == *HEADER_KEY {
             continue;
         }
+        if rows::is_unescaped(&key) {
+            // Updates would go to the escaped key and leave this entry behind.
+            return Err(Fault::UnescapedKey);
+        }
         let EntryValue { crc, body } = EntryValue::decode(value)?;
         let row = match body {
             Body::Whole(row) => Bytes::copy_from_slice(row),

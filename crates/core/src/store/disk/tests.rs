@@ -5,6 +5,7 @@
 mod cleaning;
 mod damage;
 mod past;
+mod zero_bytes;
 
 use std::fs;
 use std::path::{Path, PathBuf};

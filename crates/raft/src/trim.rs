@@ -12,6 +12,8 @@ use tokio::time::Instant;
 use crate::inner::Inner;
 
 const LOOK_EVERY: Duration = Duration::from_mins(1);
+/// How often the leader compares the history's size with its limit.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Records removed by one command: it is applied at one go.
 const AT_ONCE: u32 = 1000;
 const LIMIT: Duration = Duration::from_secs(5);
@@ -38,6 +40,28 @@ impl Default for HistoryBounds {
 impl Inner {
     /// Runs on every node, works on the leader.
     pub(crate) async fn trim(self: Arc<Self>, bounds: HistoryBounds) {
+        tokio::join!(self.trim_by_age_and_count(bounds), self.trim_by_size());
+    }
+
+    /// Enforces the part of [`history::MAX_BYTES`] that apply does not count. It uses a command that
+    /// released versions also apply, so that a mixed-version cluster stays consistent.
+    async fn trim_by_size(&self) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return,
+                () = tokio::time::sleep(SIZE_CHECK_INTERVAL) => {}
+            }
+            let store = &self.applied.store;
+            let excess = || store.look(|state| state.history_excess(history::MAX_BYTES, AT_ONCE));
+            while let Some(trim) = excess()
+                && self.leads()
+                && self.trim_once(trim).await
+            {}
+        }
+    }
+
+    async fn trim_by_age_and_count(&self, bounds: HistoryBounds) {
         let mut pace = Pace::new(self.applied.clock.date());
         loop {
             tokio::select! {

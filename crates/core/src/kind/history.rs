@@ -22,7 +22,8 @@ use crate::write::{Cause, Writer};
 /// Most records of one configuration, all its releases together. The oldest gives way.
 pub const MAX_VERSIONS: usize = 100;
 /// Most bytes of disk for all records together: what they keep, and [`OVERHEAD_BYTES`] for each. The
-/// oldest give way.
+/// oldest give way. Apply enforces this limit without the metadata of gray releases, as released
+/// versions do; the leader proposes a [`TrimHistory`] for the rest.
 pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 /// What a record counts besides what it keeps. More than it takes on disk, for it also takes some 200
 /// bytes of memory: there are to be at most half a million.
@@ -159,6 +160,17 @@ impl History {
         match &self.kept {
             Kept::Formal(datum) => datum.bytes(),
             Kept::Gray(gray) => gray.content.len(),
+        }
+    }
+
+    /// Returns the size of a gray release's variable fields, which [`Self::bytes`] leaves out. An
+    /// address list can be far larger than the content.
+    pub(crate) fn gray_metadata_bytes(&self) -> usize {
+        match &self.kept {
+            Kept::Formal(_) => 0,
+            Kept::Gray(gray) => {
+                gray.rule.expression().len() + gray.app.len() + gray.encrypted_data_key.len()
+            }
         }
     }
 

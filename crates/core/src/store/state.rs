@@ -14,7 +14,7 @@ use imbl::OrdMap;
 
 pub use self::build::StateBuilder;
 use self::past::Past;
-use crate::command::{ChangeEvent, Command, Proposal, Reply};
+use crate::command::{ChangeEvent, Command, Proposal, Reply, TrimHistory};
 use crate::content::Md5;
 use crate::key::{Group, GroupKey, NamespaceId};
 use crate::kind::cell::{self, Cell, CellKey, Table};
@@ -287,6 +287,13 @@ impl State {
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.past.bytes()
+    }
+
+    /// Returns the command that removes the oldest history records, at most `max_records` of them,
+    /// until the history fits in `max_bytes`. Returns `None` if it already fits.
+    #[must_use]
+    pub fn history_excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
+        self.past.excess(max_bytes, max_records)
     }
 
     /// The reply kept for a proposal, if it was applied and may still be asked about.

@@ -53,6 +53,8 @@ pub struct Stub {
     pub time: LogTime,
     /// Length of what it keeps: far below 4 GiB.
     bytes: u32,
+    /// Size of a gray release's address list and other metadata, in addition to `bytes`.
+    gray_metadata_bytes: u32,
     /// In bytes, which need no alignment.
     digest: [u8; 16],
     whole: Mutex<Whole>,
@@ -75,6 +77,7 @@ impl Stub {
             revision: record.revision,
             time: record.time,
             bytes: u32::try_from(record.bytes()).unwrap_or(u32::MAX),
+            gray_metadata_bytes: u32::try_from(record.gray_metadata_bytes()).unwrap_or(u32::MAX),
             digest: record.digest().to_be_bytes(),
             whole: Mutex::new(whole),
         }
@@ -157,15 +160,21 @@ impl Stub {
         self.whole.lock().clone()
     }
 
-    /// Length of what it keeps.
+    /// Returns the size of the record's content and metadata.
     #[must_use]
     pub const fn bytes(&self) -> usize {
-        self.bytes as usize
+        self.bytes as usize + self.gray_metadata_bytes as usize
     }
 
-    /// What it counts against [`history::MAX_BYTES`].
+    /// Returns the bytes that the record counts against [`history::MAX_BYTES`].
     #[must_use]
     pub fn weight(&self) -> u64 {
+        self.apply_weight() + u64::from(self.gray_metadata_bytes)
+    }
+
+    /// Returns the part of [`Self::weight`] by which apply evicts records. Changing this formula
+    /// would make the replicas of a mixed-version cluster evict different records.
+    pub(super) fn apply_weight(&self) -> u64 {
         u64::from(self.bytes) + history::OVERHEAD_BYTES
     }
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::key::GroupKey;
-use crate::kind::history::MAX_VERSIONS;
+use crate::kind::history::{MAX_VERSIONS, TrimHistory};
 use crate::store::Stub;
+use crate::time::LogTime;
 
 /// See the module. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +20,8 @@ pub(super) struct Past {
     last: u64,
     /// Weight of all records.
     bytes: u64,
+    /// Sum of [`Stub::apply_weight`] over all records.
+    apply_bytes: u64,
 }
 
 /// The configurations that have more records than so many. Follows from the records, and is no part of
@@ -126,6 +129,7 @@ impl Past {
     pub(super) fn add(&mut self, record: Arc<Stub>) {
         self.last = record.id;
         self.bytes += record.weight();
+        self.apply_bytes += record.apply_weight();
         let ids = Arc::make_mut(self.by_key.entry(record.key.clone()).or_default());
         ids.push_back(record.id);
         self.beyond.grown(&record.key, ids.len());
@@ -139,10 +143,27 @@ impl Past {
         let oldest = of_key.and_then(|ids| ids.front().copied());
         let oldest = oldest.or_else(|| {
             // The newest one stays, however large.
-            let is_too_much = self.bytes > most_bytes && self.by_id.len() > 1;
+            let is_too_much = self.apply_bytes > most_bytes && self.by_id.len() > 1;
             self.by_id.keys().next().copied().filter(|_| is_too_much)
         });
         self.remove(oldest?)
+    }
+
+    /// See [`super::State::history_excess`].
+    pub(super) fn excess(&self, max_bytes: u64, max_records: u32) -> Option<TrimHistory> {
+        let mut bytes = self.bytes;
+        let mut trim = TrimHistory { before: LogTime(0), versions: 0, limit: 0 };
+        // The newest record stays, however large it is.
+        for record in self.all().take(self.len().saturating_sub(1)) {
+            if bytes <= max_bytes || trim.limit == max_records {
+                break;
+            }
+            bytes -= record.weight();
+            trim.limit += 1;
+            // The date protects newer records if apply evicts these before the command commits.
+            trim.before = trim.before.max(LogTime(record.time.0.saturating_add(1)));
+        }
+        (trim.limit > 0).then_some(trim)
     }
 
     /// Adds a record that was kept, in any order.
@@ -156,6 +177,7 @@ impl Past {
         ids.insert(place, record.id);
         self.beyond.grown(&record.key, ids.len());
         self.bytes += record.weight();
+        self.apply_bytes += record.apply_weight();
         let record = Arc::new(record);
         self.by_id.insert(record.id, Arc::clone(&record));
         record
@@ -164,6 +186,7 @@ impl Past {
     pub(super) fn remove(&mut self, id: u64) -> Option<Arc<Stub>> {
         let record = self.by_id.remove(&id)?;
         self.bytes -= record.weight();
+        self.apply_bytes -= record.apply_weight();
         if let Some(ids) = self.by_key.get_mut(&record.key) {
             let ids = Arc::make_mut(ids);
             if let Ok(place) = ids.binary_search(&id) {

@@ -152,6 +152,42 @@ fn the_oldest_records_of_all_give_way_by_their_bytes() {
 }
 
 #[test]
+fn history_size_counts_gray_address_lists() {
+    let mut given = Given::new();
+    for _ in 0..10 {
+        given.apply(gray(1, Rule::Beta("10.0.0.1,".repeat(7000).into()), "x"));
+    }
+    let each = 63_000 + 1 + crate::kind::history::OVERHEAD_BYTES;
+    assert_eq!(given.state.history_bytes(), 10 * each);
+    assert_eq!(given.state.history_excess(10 * each, 1000), None);
+    assert_eq!(given.state.history_excess(0, 3).map(|trim| trim.limit), Some(3));
+    assert_eq!(given.state.history_excess(0, 1000).map(|trim| trim.limit), Some(9));
+    let trim = given.state.history_excess(4 * each, 1000).unwrap();
+    // The second time, the records that the command was computed for are already gone.
+    for _ in 0..2 {
+        given.apply(Command::TrimHistory(trim));
+        let ids: Vec<_> = given.state.all_history().map(|record| record.id).collect();
+        assert_eq!(ids, [7, 8, 9, 10]);
+    }
+}
+
+/// Released versions do not count address lists in apply, and replicas must stay identical.
+#[test]
+fn apply_evicts_no_history_for_gray_address_lists() {
+    use crate::kind::history::{MAX_BYTES, OVERHEAD_BYTES};
+    let mut given = Given::new();
+    let content = "x".repeat(usize::try_from(MAX_BYTES / 64 - OVERHEAD_BYTES).unwrap());
+    let command = gray(1, rule(0), &content);
+    for _ in 0..64 {
+        given.apply(command.clone());
+    }
+    assert_eq!(given.state.history_count(), 64);
+    let trim = given.state.history_excess(MAX_BYTES, 1000).unwrap();
+    given.apply(Command::TrimHistory(trim));
+    assert_eq!(given.state.history_count(), 63);
+}
+
+#[test]
 fn listeners_are_told_of_releases_that_change_what_somebody_sees() {
     let mut given = Given::new();
     given.apply(publish(1, "formal", None));

@@ -115,6 +115,11 @@ pub(super) async fn send(
         closed = cancel => return Err(StreamingError::Closed(closed)),
         sent = sending => sent,
     };
+    if sent.as_ref().is_err_and(|status| status.code() == Code::Aborted) {
+        // The snapshot became outdated while the peer could not take it. The link did not fail, so
+        // the newer snapshot must not wait for a backoff.
+        link.failures = 0;
+    }
     let vote = sent.map_err(|status: Status| {
         tracing::info!(node, index, why = status.message(), "a snapshot is given up");
         if status.code() == Code::Unavailable {

@@ -4,7 +4,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -62,6 +62,8 @@ struct Partial {
 #[derive(Debug, Clone)]
 pub(super) struct Installing {
     position: Option<LogId>,
+    /// The sender's vote. Raft accepts or rejects the snapshot for this vote only.
+    vote: Vote,
     pub(super) held: Prefix,
     pub(super) outcome: watch::Receiver<Installed>,
 }
@@ -87,13 +89,13 @@ pub(super) enum Next {
     Await(Installing),
 }
 
+fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 pub(super) fn refused(error: &io::Error) -> Status {
     let text = format!("the snapshot cannot be kept: {error}");
-    if error.kind() == io::ErrorKind::StorageFull {
-        Status::resource_exhausted(text)
-    } else {
-        Status::internal(text)
-    }
+    if is_disk_full(error) { Status::resource_exhausted(text) } else { Status::internal(text) }
 }
 
 impl Partial {
@@ -113,16 +115,35 @@ impl Partial {
         Ok(())
     }
 
-    /// Takes a part that follows what is there, or that begins anew.
-    fn take(&mut self, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        if offset == 0 && self.held.bytes > 0 {
-            discard(path)?;
-            *self = Self { term: self.term, ..Self::open(path)? };
+    /// Fails if the file system reports less free space than the snapshot needs. The leader can then
+    /// retry often without resending data or filling the disk that the log also uses.
+    fn check_space(&self, size_bytes: u64) -> io::Result<()> {
+        // Without usable statistics, the writes themselves report a full disk.
+        let stats = rustix::fs::fstatvfs(&self.file).ok().filter(|stats| stats.f_blocks > 0);
+        let Some(stats) = stats else { return Ok(()) };
+        // Root may use the reserved blocks.
+        let blocks = if self.file.metadata()?.uid() == 0 { stats.f_bfree } else { stats.f_bavail };
+        let free = blocks.saturating_mul(stats.f_frsize);
+        if free < size_bytes {
+            let text = format!("it needs {size_bytes} bytes and the disk has {free} bytes free");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        Ok(())
+    }
+
+    /// Appends the next part, or restarts the file if the offset is 0. Ignores any other part.
+    fn take(&mut self, path: &Path, offset: u64, part: &SentPart) -> io::Result<()> {
+        if offset == 0 {
+            if self.held.bytes > 0 {
+                discard(path)?;
+                *self = Self { term: self.term, ..Self::open(path)? };
+            }
+            self.check_space(part.size_bytes)?;
         }
         if offset != self.held.bytes {
             return Ok(());
         }
-        let written = self.write(bytes);
+        let written = self.write(&part.bytes);
         if written.is_err() {
             self.file.set_len(self.held.bytes)?;
         }
@@ -143,7 +164,7 @@ impl Receiver {
         let mut slot = slot.ok_or_else(|| Status::unavailable("a part is being written"))?;
         slot.touched = Instant::now();
         if let Arrived::Whole(whole) = &slot.arrived {
-            if whole.position == message.meta.last_log_id {
+            if whole.position == message.meta.last_log_id && whole.vote == message.vote {
                 return Ok(Next::Await(whole.clone()));
             }
             if !whole.has_ended() {
@@ -164,8 +185,8 @@ impl Receiver {
         }
         partial.term = term;
         if let Some(offset) = message.offset.filter(|_| !message.bytes.is_empty()) {
-            let taken = partial.take(&self.path, offset, &message.bytes);
-            if taken.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+            let taken = partial.take(&self.path, offset, message);
+            if taken.as_ref().is_err_and(is_disk_full) && partial.held.bytes > 0 {
                 // The log needs the room more.
                 discard(&self.path).map_err(|error| refused(&error))?;
             }
@@ -179,7 +200,8 @@ impl Receiver {
             return Ok(Next::Held(held));
         }
         let (tell, outcome) = watch::channel(None);
-        let whole = Installing { position: message.meta.last_log_id, held, outcome };
+        let whole =
+            Installing { position: message.meta.last_log_id, vote: message.vote, held, outcome };
         slot.arrived = Arrived::Whole(whole.clone());
         Ok(Next::Install(tell, whole))
     }

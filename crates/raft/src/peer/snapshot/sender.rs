@@ -31,9 +31,12 @@ const SLOW: Duration = Duration::from_secs(1);
 const PART_LIMIT: Duration = Duration::from_secs(30);
 /// Pause before a part is sent again, doubled each time up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// The same when the peer's disk has no room for it.
-const FULL_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Bounds of the pause after the peer reports a full disk. The peer then discards what it has
+/// received, so the pause lasts as long as that took to send. A peer that rejects the first part
+/// costs almost nothing to ask, and the next write may need it for a quorum.
+const MIN_FULL_PAUSE: Duration = Duration::from_millis(250);
+const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 
 /// One transfer.
 pub(super) struct Sender<'a> {
@@ -70,6 +73,7 @@ impl<'a> Sender<'a> {
         mut put: impl FnMut(wire::SnapshotPut) -> Put,
     ) -> Result<Vote, Status> {
         let (mut moved, mut pause) = (Instant::now(), FIRST_PAUSE);
+        let mut transfer_time = Duration::ZERO;
         loop {
             if self.hold.is_outrun() {
                 return Err(Status::aborted("the log has left this snapshot behind"));
@@ -86,6 +90,7 @@ impl<'a> Sender<'a> {
                     self.adapt(sent, asked.elapsed());
                     if self.held.bytes > before {
                         (moved, pause) = (Instant::now(), FIRST_PAUSE);
+                        transfer_time += asked.elapsed();
                         self.hold.moved();
                     }
                     if is_question || self.held.bytes > before {
@@ -98,7 +103,8 @@ impl<'a> Sender<'a> {
                     tracing::debug!(%status, held = self.held.bytes, "a part of a snapshot is lost");
                     self.is_sure = false;
                     if status.code() == Code::ResourceExhausted {
-                        pause = FULL_PAUSE;
+                        pause = std::mem::take(&mut transfer_time)
+                            .clamp(MIN_FULL_PAUSE, MAX_FULL_PAUSE);
                     }
                     self.part_bytes = (self.part_bytes / 2).max(LEAST_BYTES);
                     status

@@ -17,7 +17,7 @@ use quorate_core::time::{Revision, Stamp};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use super::receiver::{Next, Receiver};
+use super::receiver::{Next, Receiver, SentPart};
 use super::underway::Underway;
 use super::*;
 use crate::host::Host;
@@ -229,4 +229,62 @@ async fn a_beginning_that_nobody_goes_on_with_is_removed() {
     receiver.sweep();
     assert_eq!(peer.files(), Vec::<String>::new());
     assert!(!receiver.is_left());
+}
+
+fn part(head: &wire::SnapshotHead, offset: Option<u64>, bytes: Bytes) -> SentPart {
+    wire::SnapshotPut { head: Some(head.clone()), offset, bytes }.try_into().unwrap()
+}
+
+#[tokio::test]
+async fn receiver_does_not_share_install_outcome_with_later_term() {
+    let (_leader_home, leader) = directory();
+    let snapshot = snapshot(&leader, 5);
+    let (_home, dir) = directory();
+    let receiver = Receiver::new(&dir);
+    let head = head_out(&vote(), &snapshot);
+    let bytes = std::fs::read(snapshot.snapshot.path()).unwrap();
+    receiver.take(&part(&head, Some(0), bytes.into())).unwrap();
+    let end = receiver.take(&part(&head, Some(head.size_bytes), Bytes::new())).unwrap();
+    let Next::Install(outcome, _) = end else { panic!("{end:?}") };
+    dir.received(snapshot.meta.last_log_id).unwrap();
+    assert!(matches!(receiver.take(&part(&head, None, Bytes::new())), Ok(Next::Await(_))));
+
+    // The same node is re-elected. Raft rejects the old vote by responding with the new one, which
+    // the new leader would read as success.
+    let reelected = Vote { leader_id: RaftLeaderId::new(4, 1), committed: true };
+    let query = part(&head_out(&reelected, &snapshot), None, Bytes::new());
+    assert_eq!(receiver.take(&query).unwrap_err().code(), Code::Unavailable);
+    outcome.send_replace(Some(Ok(reelected)));
+    let next = receiver.take(&query).unwrap();
+    assert!(matches!(next, Next::Held(Prefix { bytes: 0, .. })), "{next:?}");
+}
+
+#[tokio::test]
+async fn receiver_rejects_first_part_when_snapshot_cannot_fit() {
+    let (_leader_home, leader) = directory();
+    let head = head_out(&vote(), &snapshot(&leader, 5));
+    let head = wire::SnapshotHead { size_bytes: u64::MAX, ..head };
+    let (_home, dir) = directory();
+    let rejected = Receiver::new(&dir).take(&part(&head, Some(0), noise(1, 1000))).unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted);
+    assert_eq!(dir.partial().metadata().unwrap().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sender_resumes_within_a_second_after_disk_is_freed() {
+    let (_home, leader) = directory();
+    let snapshot = snapshot(&leader, 5);
+    let peer = Peer::new(Duration::ZERO);
+    let (host, hold) = (Host::default(), Underway::default().begin(2, 1, 1));
+    let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
+    let mut sender = Sender::new(&host, file, head_out(&vote(), &snapshot), &hold);
+    let freed = Instant::now() + Duration::from_secs(8);
+    let sent = sender.run(|message| {
+        if Instant::now() < freed && !message.bytes.is_empty() {
+            return std::future::ready(Err(Status::resource_exhausted("disk full"))).boxed();
+        }
+        Arc::clone(&peer).answer(message, |_| [false; 2]).boxed()
+    });
+    assert_eq!(sent.await.unwrap(), vote());
+    assert!(freed.elapsed() < Duration::from_secs(1), "{:?}", freed.elapsed());
 }

@@ -49,7 +49,7 @@ use state::LogMap;
 use writer::{Facts, Found, LogWriter, Unfinished};
 
 /// The file whose lock says that a process has the log open.
-const LOCK_FILE: &str = "LOCK";
+pub(crate) const LOCK_FILE: &str = "LOCK";
 
 /// The first segment is small, so that an empty node starts without zeroing a large file.
 const FIRST_SEGMENT_BYTES: u32 = 4 << 20;

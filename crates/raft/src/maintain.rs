@@ -2,7 +2,7 @@
 //! a store copy that failed.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +12,10 @@ use tokio::time::Instant;
 
 use crate::config::NodeConfig;
 use crate::inner::Inner;
-use crate::log::Space;
+use crate::log::{LOCK_FILE, Space};
 use crate::machine::build;
 use crate::problem::{About, Problem};
+use crate::snapshot::BuildFailures;
 use crate::types::{LogIndex, log_id};
 
 /// How often the log's bytes and the time since the last snapshot are looked at: neither is worth an
@@ -26,6 +27,11 @@ const REBUILD_PAUSE: Duration = Duration::from_secs(30);
 const REMOVAL_PACE: Duration = Duration::from_millis(100);
 /// Longest that Raft may take to know of a snapshot.
 const NOTE_LIMIT: Duration = Duration::from_secs(5);
+/// Consecutive failed snapshots that raise an alarm.
+const FAILURES_BEFORE_ALARM: u32 = 3;
+/// Bounds of the delay before a failed snapshot is retried. It doubles with each retry.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 
 /// The task's state.
 pub(crate) struct Maintenance {
@@ -36,12 +42,45 @@ pub(crate) struct Maintenance {
     /// Appended when the last snapshot was asked for.
     appended_then: u64,
     asked_at: Instant,
+    /// Counts toward the first snapshot of this process.
+    backlog: Backlog,
+    retry_delay: Duration,
     rebuilt_at: Option<Instant>,
+}
+
+/// Progress that earlier processes made toward the next snapshot. Without it, a node that restarts
+/// often would never take a snapshot or purge its log.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// Size of the log entries that follow the newest snapshot.
+    bytes: u64,
+    /// Age of the newest snapshot, or of the log if there is no snapshot.
+    age: Duration,
+}
+
+impl Backlog {
+    fn read(inner: &Inner, data_dir: &Path) -> Self {
+        let newest = inner.applied.snapshots.current();
+        let covered = newest.as_ref().and_then(|newest| newest.meta.last_log_id);
+        let bytes = inner.log.bytes_between(covered.map_or(0, |id| id.index + 1)..LogIndex::MAX);
+        if inner.host().is_simulated() {
+            // File times come from the real clock.
+            return Self { bytes, age: Duration::ZERO };
+        }
+        // The log's lock file is created with the log and never written.
+        let log_lock = || data_dir.join("raft").join(LOCK_FILE);
+        let file = newest.map_or_else(log_lock, |newest| newest.snapshot.path().to_owned());
+        let modified = file.metadata().and_then(|metadata| metadata.modified());
+        // If the time is unknown or in the future, the interval starts now.
+        let age = modified.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
+        Self { bytes, age }
+    }
 }
 
 impl Maintenance {
     pub(crate) fn new(inner: Arc<Inner>, config: &NodeConfig) -> Self {
         let appended_then = inner.log.metrics().appended_bytes.get();
+        let backlog = Backlog::read(&inner, &config.data_dir);
         Self {
             inner,
             every_bytes: config.snapshot_every_bytes,
@@ -49,6 +88,8 @@ impl Maintenance {
             keep_bytes: config.log_keep_bytes,
             appended_then,
             asked_at: Instant::now(),
+            backlog,
+            retry_delay: MIN_RETRY_DELAY,
             rebuilt_at: None,
         }
     }
@@ -60,7 +101,9 @@ impl Maintenance {
                 () = self.inner.stop.cancelled() => return,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
-            if self.snapshot().await.is_err() || self.purge().await.is_err() {
+            self.snapshot().await;
+            self.report_snapshot_failures();
+            if self.purge().await.is_err() {
                 // Raft has stopped; the node ends for that reason.
                 return;
             }
@@ -74,20 +117,48 @@ impl Maintenance {
         }
     }
 
-    async fn snapshot(&mut self) -> Result<(), Stopped> {
-        let appended = self.inner.log.metrics().appended_bytes.get();
-        let by_bytes = appended - self.appended_then >= self.every_bytes;
-        let by_time = self.asked_at.elapsed() >= self.every && appended > self.appended_then;
-        if by_bytes || by_time {
-            self.appended_then = appended;
-            self.asked_at = Instant::now();
-            if let Err(error) = self.inner.take_snapshot().await {
-                tracing::error!(%error, "snapshot not built: the one before stays");
-                // Not at the next look, but long before the next is due.
-                self.appended_then = appended.saturating_sub(self.every_bytes / 4 * 3);
-            }
+    /// Takes a snapshot when one is due by size or age, or when it is time to retry a failed one.
+    async fn snapshot(&mut self) {
+        if self.inner.applied.store.look(|state| state.header().applied.is_none()) {
+            return;
         }
-        Ok(())
+        let appended = self.inner.log.metrics().appended_bytes.get();
+        let bytes = self.backlog.bytes + (appended - self.appended_then);
+        let waited = self.asked_at.elapsed();
+        let is_due =
+            bytes >= self.every_bytes || (bytes > 0 && self.backlog.age + waited >= self.every);
+        let is_failing = self.inner.applied.snapshots.failures().count > 0;
+        if !is_failing {
+            self.retry_delay = MIN_RETRY_DELAY;
+        }
+        if is_failing && waited >= self.retry_delay {
+            self.retry_delay = (self.retry_delay * 2).min(MAX_RETRY_DELAY);
+        } else if !is_due {
+            return;
+        }
+        (self.appended_then, self.backlog) = (appended, Backlog::default());
+        self.asked_at = Instant::now();
+        if let Err(error) = self.inner.take_snapshot().await {
+            tracing::error!(%error, "snapshot not built: the one before stays");
+            // The delay starts after the attempt, which may itself take longer than the delay.
+            self.asked_at = Instant::now();
+            // A fast-growing log triggers the retry after a quarter of the usual size.
+            self.backlog.bytes = self.every_bytes / 4 * 3;
+        }
+    }
+
+    fn report_snapshot_failures(&self) {
+        let BuildFailures { count, last_error } = self.inner.applied.snapshots.failures();
+        let problem = (count >= FAILURES_BEFORE_ALARM).then(|| {
+            let what = format!(
+                "snapshots keep failing ({last_error}), so this node cannot purge its log or take \
+                 backups"
+            );
+            let todo = "free space or repair the disk of the snapshot directory; if a history \
+                        record is damaged, restart this node";
+            Problem::new(what, todo)
+        });
+        self.inner.problems.set(About::Snapshot, problem, Duration::ZERO);
     }
 
     /// Purges up to the snapshot, but keeps the newest `keep_bytes` of entries, and those that

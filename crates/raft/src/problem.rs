@@ -40,6 +40,8 @@ pub(crate) enum About {
     Disk,
     /// The copy of the store cannot be written.
     Store,
+    /// Snapshots keep failing.
+    Snapshot,
     /// Nobody leads.
     Leader,
     /// There is no cluster yet, or none that takes this node in.

@@ -69,6 +69,13 @@ impl SnapshotFile {
     }
 }
 
+/// The builds that have failed since the last snapshot was built or installed.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct BuildFailures {
+    pub(crate) count: u32,
+    pub(crate) last_error: String,
+}
+
 /// The snapshots of one node.
 #[derive(Debug)]
 pub struct SnapshotDir {
@@ -77,6 +84,7 @@ pub struct SnapshotDir {
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// The newest position whose file was read or written as a whole by this process.
     verified: Mutex<Option<LogId>>,
+    failures: Mutex<BuildFailures>,
     incoming: AtomicU64,
     /// Ends a build that is under way.
     stopping: AtomicBool,
@@ -115,6 +123,7 @@ impl SnapshotDir {
             cluster_id,
             newest: Mutex::default(),
             verified: Mutex::default(),
+            failures: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         })
@@ -227,6 +236,11 @@ impl SnapshotDir {
         *self.verified.lock()
     }
 
+    /// Returns the consecutive failed builds, including those for backups.
+    pub(crate) fn failures(&self) -> BuildFailures {
+        self.failures.lock().clone()
+    }
+
     fn is_verified(&self, id: LogId) {
         let mut verified = self.verified.lock();
         *verified = verified.max(Some(id));
@@ -251,6 +265,7 @@ impl SnapshotDir {
         let is_newer = newest.as_ref().is_none_or(|(held, _)| held.last_log_id <= meta.last_log_id);
         if is_newer {
             *newest = Some((meta, file.clone()));
+            *self.failures.lock() = BuildFailures::default();
         }
         Ok(file)
     }
@@ -292,7 +307,11 @@ impl SnapshotDir {
         });
         if let Err(error) = written {
             drop(discard(&beside));
-            return Err(into_io(error));
+            let error = into_io(error);
+            let mut failures = self.failures.lock();
+            failures.count = failures.count.saturating_add(1);
+            failures.last_error = error.to_string();
+            return Err(error);
         }
         let file = self.set_newest(meta.clone(), &path)?;
         self.is_verified(*id);

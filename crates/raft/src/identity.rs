@@ -11,13 +11,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use quorate_core::files::{LOST_AND_FOUND, patiently};
-use quorate_core::removal::is_discarded;
-use quorate_core::store::disk::Disk;
+use quorate_core::files::patiently;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
+use crate::layout::{self, GIVEN_UP, MoveError, SecretSource};
 use crate::release::FEATURE_LEVEL;
 use crate::types::NodeId;
 
@@ -25,10 +24,6 @@ const FILE: &str = "node.json";
 /// What the identity of a restored node is called until all else is in its data directory.
 pub(crate) const RESTORING: &str = "restoring";
 const FORMAT: u32 = 1;
-/// Directories of what was given up begin so; the id of the node that it was of follows.
-const GIVEN_UP: &str = "given-up.";
-/// What is no part of a node's data.
-const STAYS: [&str; 6] = [FILE, "node.tmp", "LOCK", "ports.json", "ports.tmp", LOST_AND_FOUND];
 
 /// Why the identity cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +53,12 @@ pub enum IdentityError {
     /// A restore into this directory was cut off.
     #[error("{0} holds a part of a backup, for `quorate restore` was cut off: run it again")]
     HalfRestored(PathBuf),
+}
+
+impl From<MoveError> for IdentityError {
+    fn from(MoveError { path, source }: MoveError) -> Self {
+        Self::Io { op: "set aside", path, source }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -125,14 +126,18 @@ impl Identity {
     /// # Errors
     /// [`IdentityError`] when the directory cannot be trusted or written.
     pub fn open(data_dir: &Path) -> Result<Self, IdentityError> {
-        Self::open_on(&Host::default(), data_dir)
+        Self::open_on(&Host::default(), data_dir, SecretSource::Generated)
     }
 
     /// As [`Identity::open`], on what the node stands on.
     ///
     /// # Errors
     /// As [`Identity::open`].
-    pub(crate) fn open_on(host: &Host, data_dir: &Path) -> Result<Self, IdentityError> {
+    pub(crate) fn open_on(
+        host: &Host,
+        data_dir: &Path,
+        secret: SecretSource,
+    ) -> Result<Self, IdentityError> {
         let path = data_dir.join(FILE);
         let io = |op| {
             let path = path.clone();
@@ -145,7 +150,7 @@ impl Identity {
                 identity
             }
             Some(identity) => {
-                identity.set_aside(data_dir)?;
+                identity.set_aside(data_dir, secret)?;
                 let node_id = host.random().map_err(io("draw an id for"))?;
                 Self { target: identity.target, ..Self::new(path.clone(), node_id) }
             }
@@ -172,31 +177,15 @@ impl Identity {
         Self { path, node_id, cluster_id: None, starts: 0, past, target: None, made_at }
     }
 
-    /// Makes a data directory of its own of all that is here. A crash in between leaves the old
-    /// identity in its place, and the next start goes on.
-    fn set_aside(&self, data_dir: &Path) -> Result<(), IdentityError> {
+    /// Moves the node's data into a data directory of its own. A crash leaves the old identity in
+    /// place, so the next start resumes the move.
+    fn set_aside(&self, data_dir: &Path, secret: SecretSource) -> Result<(), IdentityError> {
         let aside = self.aside();
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| IdentityError::Io { op: "set aside", path, source }
-        };
-        fs::create_dir_all(&aside).map_err(failed(&aside))?;
-        for entry in fs::read_dir(data_dir).map_err(failed(data_dir))? {
-            let entry = entry.map_err(failed(data_dir))?;
-            let name = entry.file_name();
-            let stays = STAYS.iter().any(|stays| name == *stays)
-                || name.to_string_lossy().starts_with(GIVEN_UP)
-                || is_discarded(&entry.path());
-            if !stays {
-                let (from, to) = (entry.path(), aside.join(&name));
-                let moved =
-                    if name == "sled" { Disk::move_away(&from, &to) } else { fs::rename(from, to) };
-                moved.map_err(failed(&entry.path()))?;
-            }
-        }
+        layout::set_aside(data_dir, &aside, secret)?;
         // Durable with the names of the directory.
         Self { path: aside.join(FILE), target: None, ..self.clone() }.write()?;
-        File::open(data_dir).and_then(|dir| dir.sync_all()).map_err(failed(data_dir))?;
+        let synced = File::open(data_dir).and_then(|dir| dir.sync_all());
+        synced.map_err(|source| MoveError { path: data_dir.to_owned(), source })?;
         tracing::info!(dir = %aside.display(), "what this node had is set aside; delete it at will");
         Ok(())
     }
@@ -358,6 +347,12 @@ impl Identity {
     /// Has it join that cluster: at once if it belongs to none, else from its next start on, which
     /// sets aside what it has.
     pub(crate) fn seek(&mut self, target: Target) -> Result<(), IdentityError> {
+        if self.cluster_id.is_some()
+            && let Some(data_dir) = self.path.parent()
+        {
+            // Once the target is recorded, the node cannot start until the move succeeds.
+            layout::check_movable(data_dir)?;
+        }
         self.target = Some(target);
         self.write()
     }

@@ -15,6 +15,7 @@ pub mod host;
 pub mod identity;
 mod inner;
 pub mod instances;
+pub mod layout;
 mod leader;
 pub mod log;
 mod machine;

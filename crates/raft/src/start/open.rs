@@ -14,6 +14,7 @@ use quorate_core::store::disk::{Disk, DiskOptions, Loaded};
 
 use crate::config::NodeConfig;
 use crate::identity::{Identity, IdentityError};
+use crate::layout::SecretSource;
 use crate::log::{LogError, LogHandle, LogOptions, LogStore};
 use crate::release::FEATURE_LEVEL;
 use crate::snapshot::SnapshotDir;
@@ -111,7 +112,9 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
 /// Opens everything. Blocking.
 pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     let lock = lock(&config.data_dir)?;
-    let identity = Identity::open_on(&config.host, &config.data_dir)?;
+    let secret =
+        if config.secrets.is_empty() { SecretSource::Generated } else { SecretSource::Configured };
+    let identity = Identity::open_on(&config.host, &config.data_dir, secret)?;
     let cluster = Arc::new(OnceLock::new());
     if let Some(id) = identity.cluster_id() {
         cluster.get_or_init(|| id);
@@ -291,7 +294,7 @@ mod tests {
     /// A directory that a release with this feature level left.
     fn left_by(level: u32) -> tempfile::TempDir {
         let home = tempfile::tempdir().unwrap();
-        Identity::open_on(&Host::default(), home.path()).unwrap();
+        Identity::open(home.path()).unwrap();
         let store = Store::default();
         {
             let mut apply = store.apply();

@@ -1,0 +1,156 @@
+//! The entries of a data directory that belong to the node, and how they are set aside when the node
+//! joins another cluster. Any other entry belongs to the operator and is never moved.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_core::files::LOST_AND_FOUND;
+use quorate_core::removal::is_discarded;
+use quorate_core::store::disk::Disk;
+use rustix::fs::{Access, access};
+
+/// Name prefix of a directory with set-aside data. The former node ID follows it.
+pub(crate) const GIVEN_UP: &str = "given-up.";
+/// The store's directory. Its content can be rebuilt from the snapshots and the log.
+const STORE: &str = "sled";
+/// The token signing secret that a node without a cluster secret generates.
+const SECRET: &str = "secret";
+/// Entries that hold the data of one cluster.
+const CLUSTER_DATA: [&str; 6] =
+    ["raft", "snapshot", STORE, "audit", "instances.known", "instances.tmp"];
+/// Entries that every start reuses, replaces or removes.
+const PROCESS_FILES: [&str; 7] =
+    ["node.json", "node.tmp", "LOCK", "ports.json", "ports.tmp", "operator.key", "backup"];
+
+/// The origin of a node's secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecretSource {
+    /// The node generates the file `secret`.
+    Generated,
+    /// The operator provides it, possibly in a file with that same name.
+    Configured,
+}
+
+/// Returns whether a node writes the data directory entry with this name.
+#[must_use]
+pub fn is_node_entry(name: &OsStr) -> bool {
+    let mut names = CLUSTER_DATA.iter().chain(&PROCESS_FILES).chain(&[SECRET]);
+    names.any(|own| name == *own) || is_given_up(name)
+}
+
+fn is_given_up(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(GIVEN_UP.as_bytes())
+}
+
+/// A failure to set one entry aside.
+#[derive(Debug)]
+pub(crate) struct MoveError {
+    pub(crate) path: PathBuf,
+    pub(crate) source: io::Error,
+}
+
+/// Checks that [`set_aside`] can write to each directory that it has to move or empty.
+pub(crate) fn check_movable(data_dir: &Path) -> Result<(), MoveError> {
+    let mut dirs = CLUSTER_DATA.iter().map(|name| data_dir.join(name)).filter(|path| path.is_dir());
+    dirs.try_for_each(|path| {
+        access(&path, Access::WRITE_OK).map_err(|errno| MoveError { path, source: errno.into() })
+    })
+}
+
+/// Moves the cluster's data into `aside`, a subdirectory of `data_dir`. After a crash, calling it
+/// again completes the move. The caller syncs both directories.
+pub(crate) fn set_aside(
+    data_dir: &Path,
+    aside: &Path,
+    secret: SecretSource,
+) -> Result<(), MoveError> {
+    fs::create_dir_all(aside).map_err(|source| MoveError { path: aside.to_owned(), source })?;
+    let secret = (secret == SecretSource::Generated).then_some(SECRET);
+    for name in CLUSTER_DATA.into_iter().chain(secret) {
+        let path = data_dir.join(name);
+        let moved = match path.try_exists() {
+            Ok(true) if name == STORE => Disk::move_away(&path, &aside.join(name)),
+            Ok(true) => move_entry(&path, aside, name),
+            absent_or_error => absent_or_error.map(drop),
+        };
+        moved.map_err(|source| MoveError { path, source })?;
+    }
+    Ok(())
+}
+
+/// Moves one entry into `aside`. A mount point or a link to a directory stays in place, so that the
+/// node keeps using that disk.
+fn move_entry(path: &Path, aside: &Path, name: &str) -> io::Result<()> {
+    use io::ErrorKind::{CrossesDevices, ResourceBusy};
+    if path.is_symlink() && path.is_dir() {
+        return move_contents(path, aside, name);
+    }
+    match fs::rename(path, aside.join(name)) {
+        Err(error) if matches!(error.kind(), ResourceBusy | CrossesDevices) => {
+            move_contents(path, aside, name)
+        }
+        moved => moved,
+    }
+}
+
+/// Moves a directory's contents into a subdirectory on the same file system, which needs no free
+/// space for a copy. A link from `aside` keeps that a complete data directory.
+fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
+    let aside_name = aside.file_name().ok_or(io::ErrorKind::InvalidInput)?;
+    let target = dir.join(aside_name);
+    fs::create_dir_all(&target)?;
+    for entry in fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()? {
+        let (path, name) = (entry.path(), entry.file_name());
+        if name != LOST_AND_FOUND && !is_given_up(&name) && !is_discarded(&path) {
+            fs::rename(path, target.join(name))?;
+        }
+    }
+    File::open(&target)?.sync_all()?;
+    File::open(dir)?.sync_all()?;
+    let link = aside.join(name);
+    if !link.is_symlink() {
+        std::os::unix::fs::symlink(Path::new("..").join(name).join(aside_name), link)?;
+    }
+    tracing::info!(dir = %target.display(), "data set aside on its own disk; delete it separately");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn set_aside_moves_secret_only_when_generated() {
+        for (source, stays) in [(SecretSource::Generated, false), (SecretSource::Configured, true)]
+        {
+            let home = tempfile::tempdir().unwrap();
+            let aside = home.path().join("given-up.1");
+            fs::write(home.path().join(SECRET), "secret").unwrap();
+            set_aside(home.path(), &aside, source).unwrap();
+            let found = (home.path().join(SECRET).exists(), aside.join(SECRET).exists());
+            assert_eq!(found, (stays, !stays), "{source:?}");
+        }
+    }
+
+    #[test]
+    fn set_aside_keeps_linked_directory_when_repeated() {
+        let home = tempfile::tempdir().unwrap();
+        let (data, disk) = (home.path().join("data"), home.path().join("disk"));
+        fs::create_dir(&data).unwrap();
+        fs::create_dir_all(disk.join(LOST_AND_FOUND)).unwrap();
+        std::os::unix::fs::symlink("../disk", data.join("raft")).unwrap();
+        for node in ["given-up.1", "given-up.2"] {
+            fs::write(disk.join("1.seg"), node).unwrap();
+            // The second call is the start after a crash.
+            for _ in 0..2 {
+                set_aside(&data, &data.join(node), SecretSource::Generated).unwrap();
+            }
+        }
+        assert!(data.join("raft").join(LOST_AND_FOUND).exists() && !disk.join("1.seg").exists());
+        for node in ["given-up.1", "given-up.2"] {
+            assert_eq!(fs::read_to_string(data.join(node).join("raft/1.seg")).unwrap(), node);
+        }
+    }
+}

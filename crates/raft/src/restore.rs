@@ -1,6 +1,6 @@
 //! A backup becomes a cluster of one: always under a new cluster id and a new node id, so that it
-//! is never taken for the cluster that it came from. Revisions go on where the backup ends, for
-//! its log does.
+//! is never taken for the cluster that it came from. The revision is raised ([`RevisionBump`]),
+//! because the original cluster may have issued higher ones as fencing tokens after the backup.
 //!
 //! It is built inside the data directory, which may be a mounted volume: that can be neither renamed
 //! nor replaced, and what is beside it may be another file system or not writable. The identity comes
@@ -11,13 +11,14 @@ use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use quorate_core::crash;
 use quorate_core::files::{LOST_AND_FOUND, is_bare};
-use quorate_core::store::State;
 use quorate_core::store::dump::{self, DumpError};
+use quorate_core::store::{State, Store};
 
 use crate::host::Host;
 use crate::identity::{Identity, IdentityError, RESTORING, is_half_restored};
@@ -25,7 +26,42 @@ use crate::log::{LogError, LogOptions, LogStore};
 use crate::members;
 use crate::snapshot::file_name;
 use crate::start::{self, StartError};
-use crate::types::{LogId, Member, Membership, StoredMembership, Vote, log_id};
+use crate::types::{LogId, Member, Membership, StoredMembership, Vote, log_id, revision_of};
+
+/// Highest revision that a restore may raise to. It leaves 10^15 writes below 2^53, above which many
+/// JSON parsers round integers.
+const MAX_RAISED_REVISION: u64 = 8_000_000_000_000_000;
+/// 2025-01-01 in microseconds since 1970. A clock that shows an earlier time has not been set.
+const MIN_CLOCK_MICROS: u64 = 1_735_689_600_000_000;
+/// The bump when the clock cannot be used: the amount that etcd's recovery guide suggests.
+const FALLBACK_BUMP: u64 = 1_000_000_000;
+
+/// How a restore raises the revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RevisionBump {
+    /// Raises it to this time in microseconds since 1970. A cluster commits fewer than a million
+    /// entries per second, so the result exceeds every revision issued so far, even by a cluster that
+    /// was restored from the same backup. A fixed amount would repeat that cluster's revisions.
+    ToTime(SystemTime),
+    /// Adds this amount, as etcd's `--bump-revision` does.
+    By(u64),
+}
+
+impl RevisionBump {
+    /// Returns the amount to add to a backup's revision, or `None` if the time is implausible or not
+    /// above the revision.
+    fn amount(self, revision: u64) -> Option<u64> {
+        match self {
+            Self::By(amount) => Some(amount),
+            Self::ToTime(time) => {
+                let micros = time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_micros();
+                let micros = u64::try_from(micros).ok()?;
+                let usable = MIN_CLOCK_MICROS.max(revision.saturating_add(1))..=MAX_RAISED_REVISION;
+                usable.contains(&micros).then(|| micros - revision)
+            }
+        }
+    }
+}
 
 /// What was restored, and as what.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +72,10 @@ pub struct Restored {
     pub node_id: u64,
     /// Revision of the last write that it includes.
     pub revision: u64,
+    /// Revision at which the new cluster starts.
+    pub raised_revision: u64,
+    /// Whether a fixed amount was added because the time of [`RevisionBump::ToTime`] was unusable.
+    pub is_clock_unusable: bool,
     /// Number of configurations.
     pub configs: usize,
     /// Hash of the state as it was in the cluster that it came from, at that revision.
@@ -60,6 +100,17 @@ pub enum RestoreError {
     /// The backup includes nothing.
     #[error("the backup is of a node that had applied nothing")]
     Nothing,
+    /// The raised revision would be too high.
+    #[error(
+        "cannot raise revision {revision} by {amount}: the limit is {MAX_RAISED_REVISION}, so that \
+         JSON clients read revisions exactly; use a smaller --bump-revision"
+    )]
+    RevisionTooHigh {
+        /// The backup's revision.
+        revision: u64,
+        /// The amount to add.
+        amount: u64,
+    },
     /// The data directory cannot be taken.
     #[error(transparent)]
     Directory(#[from] StartError),
@@ -102,15 +153,26 @@ const PARTS: [&str; 2] = ["raft", "snapshot"];
 ///
 /// # Errors
 /// [`RestoreError`].
-pub async fn restore(backup: &Path, data_dir: &Path) -> Result<Restored, RestoreError> {
+pub async fn restore(
+    backup: &Path,
+    data_dir: &Path,
+    bump: RevisionBump,
+) -> Result<Restored, RestoreError> {
     refuse_data(data_dir)?;
     let state = read(backup)?;
     let (term, index) = state.header().applied.ok_or(RestoreError::Nothing)?;
+    let revision = state.header().revision.0;
+    let requested = bump.amount(revision);
+    let amount = requested.unwrap_or(FALLBACK_BUMP);
+    if amount > MAX_RAISED_REVISION.saturating_sub(revision) {
+        return Err(RestoreError::RevisionTooHigh { revision, amount });
+    }
     let is_new = !data_dir.exists();
     let _lock = start::lock(data_dir)?;
     // A node may have been started there while the backup was read.
     refuse_data(data_dir)?;
-    let restored = build(&state, log_id(term, index), data_dir).await;
+    // A revision is a log index, so the new log starts that much later.
+    let restored = build(&state, log_id(term, index + amount), data_dir).await;
     if restored.is_err() && is_half_restored(data_dir) {
         // What stays is known as a part of a restore.
         let cleared = clear(data_dir);
@@ -118,7 +180,16 @@ pub async fn restore(backup: &Path, data_dir: &Path) -> Result<Restored, Restore
     } else if is_new {
         sync_parent(data_dir).map_err(failed("sync beside the data directory"))?;
     }
-    restored
+    let (node_id, cluster_id) = restored?;
+    Ok(Restored {
+        cluster_id,
+        node_id,
+        revision,
+        raised_revision: revision + amount,
+        is_clock_unusable: requested.is_none(),
+        configs: state.config_count(),
+        state_hash: state.hash(),
+    })
 }
 
 /// Refuses a directory with anything in it that is not known to be worthless.
@@ -157,7 +228,9 @@ fn clear_parts(data_dir: &Path) -> io::Result<()> {
     })
 }
 
-async fn build(state: &State, last: LogId, dir: &Path) -> Result<Restored, RestoreError> {
+/// Writes the state as a snapshot at position `last`, with an empty log and a new identity. Returns
+/// the node ID and the cluster ID.
+async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir)?;
     crash::point("restore-begun");
     clear_parts(dir).map_err(failed("remove what an earlier restore left"))?;
@@ -169,8 +242,9 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<Restored, Resto
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| failed("make the only member")(io::Error::other(error)))?;
     let stored = StoredMembership::new(Some(last), membership);
-    let state_hash = state.hash();
-    let state = state.clone().with_membership(members::encode_stored(&stored).into());
+    let store = Store::new(state.clone().with_membership(members::encode_stored(&stored).into()));
+    store.apply().mark(last.leader_id.term, last.index, revision_of(last.index));
+    let state = store.freeze();
 
     let snapshots = dir.join("snapshot");
     fs::create_dir_all(&snapshots).map_err(failed("create the snapshots"))?;
@@ -193,13 +267,7 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<Restored, Resto
     crash::point("restore-built");
     Identity::end_restoring(dir, node_id, cluster_id)?;
     crash::point("restore-ended");
-    Ok(Restored {
-        cluster_id,
-        node_id,
-        revision: state.header().revision.0,
-        configs: state.config_count(),
-        state_hash,
-    })
+    Ok((node_id, cluster_id))
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
@@ -214,8 +282,8 @@ fn sync(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::ffi::OsStr;
+    use std::time::Duration;
 
-    use quorate_core::store::Store;
     use quorate_core::time::Revision;
 
     use super::*;
@@ -260,7 +328,7 @@ mod tests {
                 made.unwrap();
             }
             let before = names(&dir);
-            let restored = restore(&backup, &dir).await;
+            let restored = restore(&backup, &dir, RevisionBump::By(0)).await;
             assert_eq!(restored.is_ok(), is_taken, "{there:?}: {restored:?}");
             if is_taken {
                 let identity = Identity::read(&dir).unwrap().unwrap();
@@ -278,6 +346,42 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn restore_raises_revision_by_clock_amount_or_fallback() {
+        let home = tempfile::tempdir().unwrap();
+        let backup = backup(home.path());
+        let at =
+            |micros| RevisionBump::ToTime(SystemTime::UNIX_EPOCH + Duration::from_micros(micros));
+        let now = 1_800_000_000_000_000;
+        assert_eq!(at(now).amount(now), None, "the clock is behind the backup");
+        for (bump, revision, is_clock_unusable) in [
+            (RevisionBump::By(0), 8, false),
+            (RevisionBump::By(100), 108, false),
+            (RevisionBump::By(MAX_RAISED_REVISION - 8), MAX_RAISED_REVISION, false),
+            (at(now), now, false),
+            (at(60_000_000), 8 + FALLBACK_BUMP, true),
+            (at(1 << 53), 8 + FALLBACK_BUMP, true),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let restored = restore(&backup, dir.path(), bump).await.unwrap();
+            assert_eq!(restored.raised_revision, revision, "{bump:?}");
+            assert_eq!(restored.is_clock_unusable, is_clock_unusable, "{bump:?}");
+            let snapshot = dir.path().join("snapshot").join(file_name(&log_id(3, revision - 1)));
+            assert_eq!(read(&snapshot).unwrap().header().revision, Revision(revision));
+        }
+    }
+
+    #[tokio::test]
+    async fn restore_rejects_bump_beyond_exact_json_integers() {
+        let home = tempfile::tempdir().unwrap();
+        let (backup, dir) = (backup(home.path()), home.path().join("data"));
+        for amount in [MAX_RAISED_REVISION - 7, u64::MAX] {
+            let rejected = restore(&backup, &dir, RevisionBump::By(amount)).await;
+            assert!(matches!(rejected, Err(RestoreError::RevisionTooHigh { .. })), "{rejected:?}");
+            assert!(!dir.exists());
+        }
+    }
+
+    #[tokio::test]
     async fn what_a_restore_left_half_done_is_no_node() {
         let home = tempfile::tempdir().unwrap();
         let (backup, dir) = (backup(home.path()), home.path().join("data"));
@@ -285,7 +389,7 @@ mod tests {
         Identity::begin_restoring(&dir).unwrap();
         let refused = Identity::open(&dir);
         assert!(matches!(refused, Err(IdentityError::HalfRestored(_))), "{refused:?}");
-        restore(&backup, &dir).await.unwrap();
+        restore(&backup, &dir, RevisionBump::By(0)).await.unwrap();
         assert_eq!(Identity::open(&dir).unwrap().starts(), 2);
     }
 }

@@ -1,6 +1,8 @@
 //! Makes the data directory and proves that this process may write there, so that a wrong owner is
 //! told with the directory that has it. What is in there is the business of `quorate_raft`.
 
+pub(crate) mod permissions;
+
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -20,13 +22,18 @@ pub(crate) const OPERATOR_KEY: &str = "operator.key";
 /// More than 256 bits.
 const SECRET_LETTERS: usize = 43;
 
-/// Makes the directory when it is absent.
+/// Creates the data directory if necessary, makes everything that this process creates private, and
+/// warns about existing data that other users can access.
 ///
 /// # Errors
 /// What cannot be written, whose it is, and what to do.
 pub(crate) fn prepare(config: &Config) -> anyhow::Result<()> {
     let name = config.names.of("data_dir");
-    check(&config.data_dir).map_err(|why| anyhow::anyhow!("{name}: {why}"))
+    permissions::restrict_new_files();
+    check(&config.data_dir).map_err(|why| anyhow::anyhow!("{name}: {why}"))?;
+    permissions::restrict_if_empty(&config.data_dir);
+    permissions::warn_if_exposed(&config.data_dir);
+    Ok(())
 }
 
 fn check(data_dir: &Path) -> Result<(), String> {

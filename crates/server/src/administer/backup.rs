@@ -3,13 +3,17 @@
 
 use std::fs::File;
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::SystemTime;
 
+use quorate_raft::restore::RevisionBump;
 use serde_json::Value;
 
 use super::client::{Reach, Remote};
 use super::{good, show};
+use crate::data_dir::permissions;
 use crate::text::digits::hex;
 
 /// Bytes asked for at once.
@@ -21,7 +25,7 @@ pub(crate) enum FileTask {
     /// Fetch a backup from a running node.
     Backup { reach: Reach, out: PathBuf },
     /// Make a data directory of a backup.
-    Restore { from: PathBuf, data_dir: PathBuf },
+    Restore { from: PathBuf, data_dir: PathBuf, bump_revision: Option<u64> },
     /// Look a data directory over.
     Check { data_dir: PathBuf },
 }
@@ -29,13 +33,14 @@ pub(crate) enum FileTask {
 impl FileTask {
     /// Does it, prints what was done, and makes that an exit code.
     pub(crate) fn run(&self) -> ExitCode {
+        permissions::restrict_new_files();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let done = runtime.map_err(|error| error.to_string()).and_then(|runtime| match self {
             Self::Backup { reach, out } => {
                 runtime.block_on(backup(reach, out)).map(|text| (text, true))
             }
-            Self::Restore { from, data_dir } => {
-                runtime.block_on(restore(from, data_dir)).map(|text| (text, true))
+            Self::Restore { from, data_dir, bump_revision } => {
+                runtime.block_on(restore(from, data_dir, *bump_revision)).map(|text| (text, true))
             }
             Self::Check { data_dir } => check(data_dir),
         });
@@ -71,7 +76,11 @@ async fn fetch(reach: &Reach, out: &Path, beside: &Path) -> Result<String, Strin
     let name = begun["name"].as_str().unwrap_or_default();
     let size = begun["sizeBytes"].as_u64().unwrap_or_default();
     let said = |error: std::io::Error| format!("{}: {error}", out.display());
-    let mut file = File::create(beside).map_err(said)?;
+    // A file left by an interrupted backup would keep its mode. If it cannot be removed, creating
+    // the new one reports that.
+    drop(std::fs::remove_file(beside));
+    let mut options = File::options();
+    let mut file = options.write(true).create_new(true).mode(0o600).open(beside).map_err(said)?;
     let mut offset = 0;
     while offset < size {
         let path = format!("/quorate/v1/backup?name={name}&offset={offset}&length={PART_BYTES}");
@@ -102,18 +111,30 @@ async fn fetch(reach: &Reach, out: &Path, beside: &Path) -> Result<String, Strin
     ))
 }
 
-async fn restore(from: &Path, data_dir: &Path) -> Result<String, String> {
-    let restored = quorate_raft::restore::restore(from, data_dir).await;
+async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<String, String> {
+    permissions::restrict_if_empty(data_dir);
+    let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
+    let restored = quorate_raft::restore::restore(from, data_dir, bump).await;
     let restored = restored.map_err(|error| chain(&error))?;
+    if restored.is_clock_unusable {
+        show::complain(&format!(
+            "warning: the system clock is wrong or behind the backup's revision, so the revision \
+             was raised by {} instead; if this backup was restored before, restore it with a \
+             larger --bump-revision",
+            restored.raised_revision - restored.revision
+        ));
+    }
     Ok(format!(
         "{}: node {:016x} of the new cluster {:016x}, revision {}, {} configurations, state hash \
-         {}\nstart it with `quorate serve --data-dir {0}`; empty nodes whose peers name it join it\n",
+         {}\nthe new cluster starts at revision {}\nstart it with `quorate serve --data-dir {0}`; \
+         empty nodes whose peers name it join it\n",
         data_dir.display(),
         restored.node_id,
         restored.cluster_id,
         restored.revision,
         restored.configs,
         hex(&restored.state_hash),
+        restored.raised_revision,
     ))
 }
 

@@ -69,7 +69,11 @@ pub(super) fn file_task(
     };
     match name {
         "backup" => FileTask::Backup { reach: reach(flags, environment), out: path("out") },
-        "restore" => FileTask::Restore { from: path("from"), data_dir: path("data_dir") },
+        "restore" => FileTask::Restore {
+            from: path("from"),
+            data_dir: path("data_dir"),
+            bump_revision: flags.get_one("bump_revision").copied(),
+        },
         _ => FileTask::Check { data_dir: path("data_dir") },
     }
 }
@@ -168,7 +172,18 @@ pub(super) fn file_commands() -> [Command; 3] {
         Command::new("restore")
             .about("Makes a data directory of a backup: one node of a new cluster")
             .arg(file("from", "from", "FILE", "The backup"))
-            .arg(file("data_dir", "data-dir", "DIR", "An empty or absent data directory")),
+            .arg(file("data_dir", "data-dir", "DIR", "An empty or absent data directory"))
+            .arg(
+                Arg::new("bump_revision")
+                    .long("bump-revision")
+                    .value_name("N")
+                    .value_parser(clap::value_parser!(u64))
+                    .help(
+                        "Amount to add to the backup's revision, so that lock fencing tokens never \
+                         go backward; 0 keeps the revision [default: raise it to the current time \
+                         in microseconds]",
+                    ),
+            ),
         Command::new("check")
             .about("Looks a data directory over that no node uses; exits 1 when it is damaged")
             .arg(Arg::new("data_dir").value_name("DIR").required(true).help("The data directory")),

@@ -21,6 +21,11 @@ pub(crate) async fn restore(from: &Path, to: &Path) -> Printed {
     quorate(&["restore", "--from", from, "--data-dir", to]).await
 }
 
+pub(crate) async fn restore_with_bump(from: &Path, to: &Path, bump: &str) -> Printed {
+    let (from, to) = (from.to_str().unwrap(), to.to_str().unwrap());
+    quorate(&["restore", "--from", from, "--data-dir", to, "--bump-revision", bump]).await
+}
+
 fn flip_a_byte(path: &Path, offset: u64) {
     let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
@@ -121,7 +126,7 @@ async fn an_open_page_hears_that_a_backup_was_restored() {
     }
     let heard = news(&all, None).await;
     let mut new = all.beside(&Options::default());
-    restore(&file, &new.nodes()[0].data()).await.done();
+    restore_with_bump(&file, &new.nodes()[0].data(), "0").await.done();
     new.start_all();
     new.ready().await;
     let told = news(&new, Some(&heard)).await;

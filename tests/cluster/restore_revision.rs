@@ -1,0 +1,81 @@
+//! Revisions and lock fencing tokens after `quorate restore`.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::backup::{backup, restore, restore_with_bump};
+use crate::harness::{Cluster, Key, Options};
+
+async fn lock_request(cluster: &Cluster, operation: &str, body: &Value) -> Value {
+    let path = format!("/quorate/v1/locks/{operation}");
+    let response = cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
+    assert_eq!(response.status, 200, "{response:?}");
+    serde_json::from_str(response.text()).unwrap()
+}
+
+async fn acquire(cluster: &Cluster, name: &str) -> u64 {
+    let body = json!({"name": name, "owner": "test", "ttlMs": 600_000});
+    lock_request(cluster, "acquire", &body).await["token"].as_u64().unwrap()
+}
+
+/// Acquires and releases one lock 20 times, and returns the first and the last token.
+async fn issue_tokens(cluster: &Cluster) -> (u64, u64) {
+    let mut tokens = Vec::new();
+    for _ in 0..20 {
+        let token = acquire(cluster, "job").await;
+        lock_request(cluster, "release", &json!({"name": "job", "token": token})).await;
+        tokens.push(token);
+    }
+    (tokens[0], tokens[19])
+}
+
+async fn start_restored(original: &Cluster, file: &Path) -> Cluster {
+    let mut cluster = original.beside(&Options::default().patient());
+    restore(file, &cluster.nodes()[0].data()).await.done();
+    cluster.start_all();
+    cluster.ready().await;
+    cluster
+}
+
+#[tokio::test]
+async fn fencing_tokens_increase_across_repeated_restores() {
+    let original = Cluster::alone(&Options::default().patient()).await;
+    let held = acquire(&original, "held").await;
+    let home = tempfile::tempdir().unwrap();
+    let (first, second) = (home.path().join("first"), home.path().join("second"));
+    backup(&original, 0, &first).await.done();
+    let (_, mut highest) = issue_tokens(&original).await;
+    // The same backup twice, then a backup of a restored cluster twice.
+    for (round, file) in [&first, &first, &second, &second].into_iter().enumerate() {
+        let restored = start_restored(&original, file).await;
+        if round == 1 {
+            backup(&restored, 0, &second).await.done();
+        }
+        let (lowest, last) = issue_tokens(&restored).await;
+        assert!(lowest > highest, "restore {round}: token {lowest} follows token {highest}");
+        assert!(last < 1 << 53, "JSON clients would round token {last}");
+        highest = last;
+        let renewal = json!({"name": "held", "token": held, "ttlMs": 600_000});
+        lock_request(&restored, "renew", &renewal).await;
+    }
+}
+
+#[tokio::test]
+async fn bump_revision_flag_adds_given_amount() {
+    let original = Cluster::alone(&Options::default().patient()).await;
+    let key = Key::new("key");
+    let before = original.client(0).publish(&key, "before").await.acknowledged();
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("backup");
+    backup(&original, 0, &file).await.done();
+    let mut restored = original.beside(&Options::default().patient());
+    let data = restored.nodes()[0].data();
+    let error = restore_with_bump(&file, &data, &(1_u64 << 53).to_string()).await.refused();
+    assert!(error.contains("use a smaller --bump-revision"), "{error}");
+    restore_with_bump(&file, &data, "5000").await.done();
+    restored.start_all();
+    restored.ready().await;
+    let after = restored.client(0).publish(&key, "after").await.acknowledged();
+    assert!((5001..5100).contains(&(after - before)), "revision {before}, then {after}");
+}

@@ -23,11 +23,13 @@ fn own(seed: u64) -> Seed {
     Seed::of(seed)
 }
 
-/// Writes until the world is over.
+/// Writes until the run is over. The first writers use one node each, so that an unresponsive node
+/// cannot block all writers and cause a write gap. The others pick a node for each request.
 pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
     let mut seed = own(seed);
     while !world.is_over() {
-        let (key, node) = (world.key(&mut seed), seed.below(NODES));
+        let key = world.key(&mut seed);
+        let node = if number < NODES { number } else { seed.below(NODES) };
         let action = match seed.below(10) {
             0 => Action::Remove,
             1 | 2 => match last_seen(&world, key) {
@@ -46,6 +48,8 @@ pub(crate) async fn write(world: Arc<World>, number: usize, seed: u64) {
         note(&world, outcome);
         match outcome {
             Outcome::Done(revision) if action.value().is_some() => {
+                // Only a publish proves a commit: removing an absent key writes nothing.
+                world.timeline.lock().record_write(world.elapsed());
                 own_write(&world, node, key, action, revision).await;
                 sleep(PAUSE).await;
             }
@@ -149,11 +153,12 @@ async fn own_write(world: &World, node: usize, number: usize, action: Action, at
     }
 }
 
-/// Reads until the world is over.
+/// Reads until the run is over. Each reader uses one node, so that reads continue while another node
+/// is unresponsive.
 pub(crate) async fn read(world: Arc<World>, number: usize, seed: u64) {
     let mut seed = own(seed);
     while !world.is_over() {
-        let (key, node) = (world.key(&mut seed), seed.below(NODES));
+        let (key, node) = (world.key(&mut seed), number % NODES);
         let operation = world.history.lock().invoke(number, key, Action::Read);
         let asked = ask(&world.clients[node], key, Action::Read);
         let outcome = timeout(PATIENCE, asked).await.unwrap_or(Outcome::Unknown);

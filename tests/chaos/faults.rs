@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use crate::harness::{Node, Role, Seed, signal};
+use crate::harness::{Key, Node, Role, Seed, signal};
 use crate::net::{self, Cut};
 use crate::world::{NODES, SMALL_DISK, World};
 
 /// Longer than an election time-out.
 const LONG_STOP: Duration = Duration::from_secs(6);
+/// Longer than the longest write gap that the test accepts.
+const LONG_DOWNTIME: Duration = Duration::from_secs(8);
 
-const KINDS: [&str; 13] = [
+const KINDS: [&str; 14] = [
     "kill one",
     "kill the leader",
     "kill two",
@@ -28,6 +30,7 @@ const KINDS: [&str; 13] = [
     "lossy",
     "reset",
     "disk full",
+    "disk full then kill another",
 ];
 
 /// Faults until the time is over, each ended before the next; then none is left. How many of each.
@@ -57,15 +60,25 @@ pub(crate) async fn run(
         let leader = leader(nodes).await;
         let victim = match leader {
             Some(leader) if kind.ends_with("the leader") => leader,
+            _ if kind.starts_with("disk full") => SMALL_DISK,
             _ => seed.below(NODES),
         };
-        println!("{:5.1} s: {kind}, n{victim}", begun.elapsed().as_secs_f64());
+        println!("{:5.1} s: {kind}, n{victim}", world.elapsed().as_secs_f64());
         let hold = Duration::from_millis(500 + u64::try_from(seed.below(3500)).expect("small"));
         let is_death = kind == "kill the leader" && leader.is_some();
         if is_death {
             world.begin_outage();
         }
-        one(nodes, kind, victim, hold).await;
+        if kind == "disk full then kill another" {
+            disk_full_then_kill(world, nodes, hold * 2).await;
+        } else {
+            let victims = match kind {
+                "kill two" => vec![victim, (victim + 1) % NODES],
+                "kill all" => (0..NODES).collect(),
+                _ => vec![victim],
+            };
+            record(world, kind, &victims, one(nodes, kind, &victims, hold)).await;
+        }
         if is_death {
             println!("         no write for {:.1?}", world.end_outage().await);
         }
@@ -95,11 +108,24 @@ async fn leader(nodes: &[Node]) -> Option<usize> {
     None
 }
 
-async fn one(nodes: &mut [Node], kind: &str, victim: usize, hold: Duration) {
+/// Runs a fault and records on the timeline when these nodes were unhealthy.
+async fn record(
+    world: &World,
+    kind: &'static str,
+    victims: &[usize],
+    fault: impl Future<Output = ()>,
+) {
+    world.timeline.lock().begin_fault(kind, victims, world.elapsed());
+    fault.await;
+    world.timeline.lock().end_fault(world.elapsed());
+}
+
+async fn one(nodes: &mut [Node], kind: &str, victims: &[usize], hold: Duration) {
+    let victim = victims[0];
     match kind {
-        "kill one" | "kill the leader" => killed(nodes, &[victim], hold).await,
-        "kill two" => killed(nodes, &[victim, (victim + 1) % NODES], hold).await,
-        "kill all" => killed(nodes, &[0, 1, 2], hold).await,
+        "kill one" | "kill the leader" | "kill two" | "kill all" => {
+            killed(nodes, victims, hold).await
+        }
         "stop one" | "stop the leader" => {
             signal("STOP", [&nodes[victim]]);
             sleep(hold.max(if kind == "stop one" { hold } else { LONG_STOP })).await;
@@ -121,12 +147,39 @@ async fn killed(nodes: &mut [Node], victims: &[usize], hold: Duration) {
     victims.iter().for_each(|victim| nodes[*victim].kill());
     sleep(hold).await;
     victims.iter().for_each(|victim| nodes[*victim].start());
+    // The fault lasts until the processes have read their data and listen again.
+    for victim in victims {
+        nodes[*victim].answering().await;
+    }
 }
 
 async fn cut(victim: usize, how: Cut, hold: Duration) {
     net::cut(victim, NODES, how);
     sleep(hold).await;
     net::heal(victim);
+}
+
+/// Fills the small disk while the other nodes purge their logs, then frees it and kills another
+/// node. Writes resume only once the freed node has installed a snapshot.
+async fn disk_full_then_kill(world: &World, nodes: &mut [Node], hold: Duration) {
+    let other = (SMALL_DISK + 1) % NODES;
+    let outrun_log = async {
+        let (key, content) = (Key::new("filler"), "x".repeat(64 << 10));
+        loop {
+            // A write that fails here is followed by the next one.
+            world.clients[other].publish(&key, &content).await;
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let full = async {
+        tokio::select! {
+            () = disk_full(nodes, hold.max(LONG_STOP)) => {}
+            () = outrun_log => {}
+        }
+    };
+    record(world, "disk full", &[SMALL_DISK], full).await;
+    let other = leader(nodes).await.filter(|at| *at == other).map_or(other, |at| (at + 1) % NODES);
+    record(world, "kill one", &[other], killed(nodes, &[other], LONG_DOWNTIME)).await;
 }
 
 /// Takes all the space that the small disk has left.

@@ -27,6 +27,18 @@ pub(crate) async fn refuses_strangers(world: &World) {
     }
 }
 
+/// Logs every write gap up to `end`, and fails those that a healthy majority should have ended.
+pub(crate) fn write_gaps(world: &World, end: Duration) {
+    let gaps = world.timeline.lock().finish(end);
+    for gap in gaps {
+        if gap.is_too_long() {
+            world.broken(gap.to_string());
+        } else {
+            println!("{gap}");
+        }
+    }
+}
+
 /// Agreement and service within the bound, and every listener at the last content.
 pub(crate) async fn converged(world: &World, nodes: &[Node]) {
     wait_until("all nodes ready", BOUND, async || {

@@ -6,6 +6,7 @@
 
 mod client;
 mod faults;
+mod gaps;
 #[path = "../harness/harness.rs"]
 mod harness;
 #[path = "../simulation/history.rs"]

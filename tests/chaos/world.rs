@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use crate::gaps::{self, Timeline};
 use crate::harness::{Client, Key, Node, Options, READY, Seed, wait_until};
 use crate::history::History;
 use crate::{client, faults, judge, listener, net, services};
@@ -53,6 +54,7 @@ pub(crate) struct World {
     pub(crate) lists: AtomicU64,
     pub(crate) passed: AtomicU64,
     pub(crate) gap: Mutex<Gap>,
+    pub(crate) timeline: Mutex<Timeline>,
     /// The longest time without an acknowledged write after each death of a leader.
     pub(crate) outages: Mutex<Vec<Duration>>,
     begun: Instant,
@@ -81,6 +83,11 @@ impl World {
         let turns =
             usize::try_from(self.begun.elapsed().as_secs() / TURN.as_secs()).expect("short");
         KEYS_AT_ONCE * (turns + 2)
+    }
+
+    /// Returns the time since the start of the run.
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.begun.elapsed()
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -157,11 +164,15 @@ async fn go(length: Duration) {
             death: now,
             lately: Duration::ZERO,
         }),
+        timeline: Mutex::default(),
         outages: Mutex::default(),
         begun: now,
     });
     judge::refuses_strangers(&world).await;
     let mut busy = JoinSet::new();
+    // Not a blocking task: after a panic, the runtime would wait for that forever.
+    let probed = Arc::clone(&world);
+    let probe = std::thread::spawn(move || gaps::record_stalls(&probed));
     for number in 0..WRITERS {
         busy.spawn(client::write(Arc::clone(&world), number, seed.next()));
     }
@@ -184,8 +195,11 @@ async fn go(length: Duration) {
     }
     let done = faults::run(&world, &mut nodes, &mut seed, length).await;
     let lasted = world.begun.elapsed().as_secs().max(1);
+    let end = world.elapsed();
     world.is_over.store(true, Ordering::Relaxed);
     busy.join_all().await;
+    probe.join().expect("the stall probe");
+    judge::write_gaps(&world, end);
     judge::converged(&world, &nodes).await;
     services::converged(&world).await;
     listening.abort_all();

@@ -18,6 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "config",
             "data_dir",
             "failure",
+            "http_client",
             "listeners",
             "machine",
             "metrics",

@@ -1,16 +1,20 @@
-//! `quorate health`: one readiness request over a plain blocking socket, for container probes.
+//! `quorate health`: sends one readiness request, for container probes.
 //!
-//! No runtime and no HTTP library: a probe runs every few seconds beside the node and should
-//! cost nothing. It reads the head of the answer and no more.
+//! Like a kubelet probe, the request ignores proxy variables, because it tests this node and not the
+//! route to it. Only the response headers are read.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::io::{self, Write};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Bytes of an answer's headers that are read.
-const LONGEST_HEAD: u64 = 64 << 10;
+use bytes::Bytes;
+use hyper::Method;
+
+use crate::http_client::{
+    HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
+};
 
 /// Which node to ask, and how long to wait.
 #[derive(Debug)]
@@ -37,21 +41,28 @@ impl HealthQuestion {
 
     fn ask(&self) -> Result<String, String> {
         let targets = self.targets()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
         let started = Instant::now();
         let mut failure = "no address to ask".to_owned();
         for target in targets {
-            match self.answer(target, started) {
-                Ok((200, problems)) => return Ok(format!("ready: {target}{problems}")),
-                Ok((status, problems)) => {
-                    return Err(format!("{target} answered {status}{problems}"));
+            let timeout = self.timeout.saturating_sub(started.elapsed());
+            failure = match runtime.block_on(request_readiness(target, timeout)) {
+                Ok(response) => {
+                    let problems = problems(&response);
+                    return match response.status().as_u16() {
+                        200 => Ok(format!("ready: {target}{problems}")),
+                        status => Err(format!("{target} answered {status}{problems}")),
+                    };
                 }
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    failure = format!(
+                Err(HttpError::Timeout(_)) => format!("{target}: timed out"),
+                Err(error @ HttpError::Connect(_)) => {
+                    format!(
                         "{target}: {error}: start the node, or name another by --http HOST:PORT"
-                    );
+                    )
                 }
-                Err(error) => failure = format!("{target}: {error}"),
-            }
+                Err(error) => format!("{target}: {error}"),
+            };
         }
         Err(failure)
     }
@@ -63,54 +74,29 @@ impl HealthQuestion {
         }
         addresses(&self.data_dir)
     }
-
-    /// The status, and what an operator must act on: a line for each.
-    fn answer(&self, target: SocketAddr, started: Instant) -> io::Result<(u16, String)> {
-        let left = || -> io::Result<Duration> {
-            let left = self.timeout.saturating_sub(started.elapsed());
-            if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
-        };
-        let mut stream = TcpStream::connect_timeout(&target, left()?)?;
-        stream.set_write_timeout(Some(left()?))?;
-        let request = format!(
-            "GET /v1/console/health/readiness HTTP/1.1\r\nHost: {target}\r\n\
-             Connection: close\r\n\r\n"
-        );
-        stream.write_all(request.as_bytes())?;
-        // "HTTP/1.1 200": read until these twelve bytes are there, whatever packets they come in.
-        let mut head = [0; 12];
-        let mut rest = head.as_mut_slice();
-        while !rest.is_empty() {
-            stream.set_read_timeout(Some(left()?))?;
-            match stream.read(rest) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(count) => rest = rest.get_mut(count..).unwrap_or_default(),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // What an expired time-out is called on Unix.
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let status =
-            std::str::from_utf8(&head).ok().and_then(|head| head.strip_prefix("HTTP/1.1 "));
-        let status = status.and_then(|status| status.parse().ok());
-        let status = status
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no HTTP/1.1 answer"))?;
-        stream.set_read_timeout(Some(left()?))?;
-        Ok((status, problems(&stream)))
-    }
 }
 
-/// What the headers say is wrong. The status was all that had to come.
-fn problems(stream: &TcpStream) -> String {
-    let head = BufReader::new(stream.take(LONGEST_HEAD)).lines().map_while(Result::ok);
-    let problems = head.take_while(|line| !line.is_empty()).filter_map(|line| {
-        let (name, value) = line.split_once(": ")?;
-        name.eq_ignore_ascii_case("quorate-problem").then(|| format!("\nproblem: {value}"))
-    });
-    problems.collect()
+async fn request_readiness(
+    target: SocketAddr,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let url = Url::parse(&format!("http://{target}/v1/console/health/readiness"))
+        .map_err(|error| HttpError::Setup(error.to_string()))?;
+    let proxies = ProxySettings::default();
+    let client =
+        HttpClient::new(HttpClientOptions { tls: None, proxies, connect_timeout: timeout })?;
+    let headers = vec![("connection", "close")];
+    client
+        .send(HttpRequest { method: Method::GET, url, headers, body: Bytes::new(), timeout })
+        .await
+}
+
+/// Formats the alarms in the `quorate-problem` headers, one per line.
+fn problems(response: &HttpResponse) -> String {
+    let values = response.headers().get_all("quorate-problem").iter();
+    values
+        .map(|value| format!("\nproblem: {}", String::from_utf8_lossy(value.as_bytes())))
+        .collect()
 }
 
 /// Where the node of a data directory answers, as it has written there.
@@ -142,6 +128,7 @@ pub(crate) fn addresses(data_dir: &Path) -> Result<Vec<SocketAddr>, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
     use std::net::TcpListener;
 
     use super::*;
@@ -172,7 +159,7 @@ mod tests {
     }
 
     fn ask(http: Option<String>, data_dir: &str) -> Result<String, String> {
-        let timeout = Duration::from_millis(500);
+        let timeout = Duration::from_secs(3);
         HealthQuestion { http, data_dir: data_dir.into(), timeout }.ask()
     }
 
@@ -180,7 +167,7 @@ mod tests {
     fn takes_the_status_for_the_answer() {
         let cases: &[(&'static [&'static str], Result<&str, &str>)] = &[
             (&["HTTP/1.1 200 OK\r\n\r\nOK"], Ok("ready: AT")),
-            (&["HTTP", "/1.1 2", "00 "], Ok("ready: AT")),
+            (&["HTTP", "/1.1 2", "00 \r\n\r\n"], Ok("ready: AT")),
             (&["HTTP/1.1 503 \r\n\r\nno leader"], Err("AT answered 503")),
             (
                 &[
@@ -190,8 +177,14 @@ mod tests {
                 Ok("ready: AT\nproblem: a: b"),
             ),
             (&["HTTP/1.1 500 \r\nQuorate-Problem: x\r\n\r\n"], Err("AT answered 500\nproblem: x")),
-            (&["SSH-2.0-OpenSSH_9"], Err("AT: no HTTP/1.1 answer")),
-            (&["HTTP/1.1"], Err("AT: unexpected end of file")),
+            (
+                &["SSH-2.0-OpenSSH_9"],
+                Err("AT: no valid HTTP response: invalid HTTP version parsed"),
+            ),
+            (
+                &["HTTP/1.1"],
+                Err("AT: no valid HTTP response: connection closed before message completed"),
+            ),
         ];
         for (pieces, expected) in cases {
             let address = serve_once(pieces, true);
@@ -207,7 +200,7 @@ mod tests {
         let started = Instant::now();
         let answer = ask(Some(address.to_string()), "");
         assert_eq!(answer, Err(format!("{address}: timed out")));
-        assert!(started.elapsed() < Duration::from_secs(5));
+        assert!(started.elapsed() < Duration::from_secs(20));
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod founding;
 mod grpc;
 mod health;
 mod http;
+mod http_client;
 mod listeners;
 mod machine;
 mod metrics;

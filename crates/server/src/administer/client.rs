@@ -1,42 +1,37 @@
-//! Requests to a node, or to the next one of several.
-
-mod line;
+//! The CLI's API client: authenticates requests and fails over between the nodes of a cluster.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Method, Request, Uri};
+use hyper::{Method, Uri};
 use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
+use rustls::ClientConfig;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
-use tokio_rustls::TlsConnector;
 
-pub(super) use self::line::Answer;
-
-use self::line::Line;
 use super::access::ask;
 use super::data::saved;
 use crate::access::{NO_TOKEN, signature};
 use crate::config::ClusterSecret;
 use crate::data_dir::OPERATOR_KEY;
 use crate::health::addresses;
+use crate::http_client::{
+    HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
+};
 use crate::text::pairs::encoded;
 use crate::tls::files::{authorities, showing, trust};
 
-/// Past the node's own deadline for a change, so that its answer arrives.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeouts with a single node. The request timeout exceeds the node's own deadline for a write, so
+/// that the node's error response arrives.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long one of several nodes may take to let somebody in, and to answer, before the next one is asked.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
-const NODE_PATIENCE: Duration = Duration::from_secs(10);
+/// Timeouts per node when there are other nodes to fail over to.
+const FAILOVER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const FAILOVER_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 const JSON: &str = "application/json";
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
@@ -50,6 +45,15 @@ pub(super) struct OutgoingRequest<'a> {
     pub(super) body: Bytes,
     /// Beside those that each request has.
     pub(super) headers: &'a [(&'static str, &'a str)],
+}
+
+/// A complete response.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) status: u16,
+    /// The `quorate-revision` header: the revision of the state that was read.
+    pub(super) revision: Option<u64>,
+    pub(super) body: Bytes,
 }
 
 /// Which node to ask, and what proves who asks.
@@ -84,18 +88,63 @@ enum Proof {
     Secret(String),
 }
 
-/// A node to ask, or several that stand for each other.
-pub(super) struct Remote {
-    /// Each `HOST:PORT`.
+/// The parsed value of `--server` or `--from`.
+#[derive(Debug, Clone)]
+struct Endpoints {
+    /// `HOST:PORT` of each node.
     addresses: Vec<String>,
-    /// Which of them answered last.
-    last: AtomicUsize,
-    /// Connections that nobody uses: no more than there were requests at one time.
-    idle: Mutex<Vec<Line>>,
-    /// The flag that names it.
+    is_tls: bool,
+}
+
+impl Endpoints {
+    /// Parses a comma-separated list of URLs or addresses. The scheme of the first applies to all.
+    fn parse(server: &str) -> Option<Self> {
+        let first = server.split(',').next()?.trim();
+        let scheme = first.split_once("://").map_or("http", |(scheme, _)| scheme);
+        let address = |one: &str| {
+            let url =
+                if one.contains("://") { one.to_owned() } else { format!("{scheme}://{one}") };
+            let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some(scheme))?;
+            Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(8848)))
+        };
+        let addresses = server.split(',').map(str::trim).map(address).collect::<Option<_>>()?;
+        matches!(scheme, "http" | "https").then_some(Self { addresses, is_tls: scheme == "https" })
+    }
+
+    fn are_loopback(&self) -> bool {
+        self.addresses.iter().all(|address| {
+            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+            let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+        })
+    }
+
+    /// Returns true if these are the addresses of the node that uses `data_dir`, which may listen on
+    /// a non-loopback address only.
+    fn belong_to(&self, data_dir: &Path) -> bool {
+        let named = addresses(data_dir).unwrap_or_default();
+        let is_named = |address: &String| named.iter().any(|it| it.to_string() == *address);
+        self.addresses.iter().all(is_named)
+    }
+
+    /// Returns the connect timeout and the request timeout.
+    fn timeouts(&self) -> (Duration, Duration) {
+        if self.addresses.len() > 1 {
+            (FAILOVER_CONNECT_TIMEOUT, FAILOVER_REQUEST_TIMEOUT)
+        } else {
+            (CONNECT_TIMEOUT, REQUEST_TIMEOUT)
+        }
+    }
+}
+
+/// A client for one node, or for several interchangeable nodes.
+pub(super) struct Remote {
+    endpoints: Endpoints,
+    /// Index of the node to try first.
+    preferred: AtomicUsize,
+    client: HttpClient,
+    /// The flag that names the nodes, for error messages.
     pub(super) flag: &'static str,
-    /// Who vouches for servers; `None`: connections are plain.
-    trust: Option<TlsConnector>,
     /// The key of its operator, where it is on this machine, and the file that has it.
     key: Mutex<Option<String>>,
     key_file: Option<PathBuf>,
@@ -107,17 +156,20 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// A node, and the first proof that there is: a token, the operator's key, the cluster's secret.
+    /// Creates a client for Quorate with the first available credential: a password, a token, the
+    /// node's operator key, or the cluster secret.
     pub(super) fn open(reach: &Reach) -> Result<Self, String> {
         let Reach { server, ca_file, secret_file, token_file, token, username, data_dir, .. } =
             reach;
-        let mut server = Self::new(server, ca_file.as_deref())?;
-        if let Some((trust, certificate)) =
-            server.trust.as_mut().zip(reach.certificate_file.clone())
-        {
-            let key = reach.key_file.clone();
-            *trust = Arc::new(showing(trust.config(), certificate, key)?).into();
+        let (endpoints, mut tls) = Self::configure(server, ca_file.as_deref())?;
+        if let Some((tls, certificate)) = tls.as_mut().zip(reach.certificate_file.clone()) {
+            *tls = showing(tls, certificate, reach.key_file.clone())?;
         }
+        // The operator key is valid only from the node's own host and must not pass through a proxy.
+        let is_local = endpoints.are_loopback() || endpoints.belong_to(data_dir);
+        let proxies = if is_local { ProxySettings::default() } else { ProxySettings::from_env() };
+        let mut server =
+            Self::connect(endpoints, tls, proxies).map_err(|error| error.to_string())?;
         if let Some(name) = username {
             let password = ask(&format!("Password of {name}: "))?;
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
@@ -130,7 +182,7 @@ impl Remote {
         };
         let given = || token.as_ref().map(|token| token.trim().to_owned());
         let token = token_file.as_ref().map(read).transpose()?.or_else(given);
-        if token.is_none() && (server.is_here() || server.is_of(data_dir)) {
+        if token.is_none() && is_local {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
             server.renew_key();
         }
@@ -150,82 +202,69 @@ impl Remote {
         is_new
     }
 
-    fn is_here(&self) -> bool {
-        self.addresses.iter().all(|address| {
-            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-            let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
-        })
-    }
-
-    /// Whether the node of a data directory answers there: it may listen at one address of this machine alone.
-    fn is_of(&self, data_dir: &Path) -> bool {
-        let named = addresses(data_dir).unwrap_or_default();
-        let is_named = |address: &String| named.iter().any(|it| it.to_string() == *address);
-        self.addresses.iter().all(is_named)
-    }
-
-    /// A server of another kind, without a proof.
+    /// Creates a client without credentials, for example for a Nacos server.
     pub(super) fn new(server: &str, ca_file: Option<&Path>) -> Result<Self, String> {
-        let refused = || format!("{server}: write http://HOST:PORT, or https://HOST:PORT");
-        // What the first says of how it is spoken to goes for all.
-        let first = server.split(',').next().unwrap_or_default().trim();
-        let scheme = first.split_once("://").map_or("http", |(scheme, _)| scheme);
-        let mut addresses = Vec::new();
-        for one in server.split(',').map(str::trim) {
-            let text =
-                if one.contains("://") { one.to_owned() } else { format!("{scheme}://{one}") };
-            let uri: Uri = text.parse().map_err(|_| refused())?;
-            let authority = uri.authority().ok_or_else(refused)?;
-            if uri.scheme_str() != Some(scheme) {
-                return Err(refused());
-            }
-            let port = authority.port_u16().unwrap_or(8848);
-            addresses.push(format!("{}:{port}", authority.host()));
+        let (endpoints, tls) = Self::configure(server, ca_file)?;
+        Self::connect(endpoints, tls, ProxySettings::from_env()).map_err(|error| error.to_string())
+    }
+
+    /// Parses the server addresses and, for `https://`, loads the CA certificates.
+    fn configure(
+        server: &str,
+        ca_file: Option<&Path>,
+    ) -> Result<(Endpoints, Option<ClientConfig>), String> {
+        let endpoints = Endpoints::parse(server)
+            .ok_or_else(|| format!("{server}: write http://HOST:PORT, or https://HOST:PORT"))?;
+        if !endpoints.is_tls {
+            return Ok((endpoints, None));
         }
-        let trust = match scheme {
-            "http" => None,
-            "https" => {
-                let known = ca_file.map(authorities).transpose().map_err(|fault| fault.reason)?;
-                Some(Arc::new(trust(&known.unwrap_or_default())?).into())
-            }
-            _ => return Err(refused()),
-        };
-        Ok(Self {
-            addresses,
-            last: AtomicUsize::new(0),
-            idle: Mutex::default(),
+        let known = ca_file.map(authorities).transpose().map_err(|fault| fault.reason)?;
+        Ok((endpoints, Some(trust(&known.unwrap_or_default())?)))
+    }
+
+    fn connect(
+        endpoints: Endpoints,
+        tls: Option<ClientConfig>,
+        proxies: ProxySettings,
+    ) -> Result<Self, HttpError> {
+        let (connect_timeout, _) = endpoints.timeouts();
+        let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout })?;
+        Ok(Self::with_client(endpoints, client))
+    }
+
+    fn with_client(endpoints: Endpoints, client: HttpClient) -> Self {
+        Self {
+            endpoints,
+            preferred: AtomicUsize::new(0),
+            client,
             flag: "--server",
-            trust,
             key: Mutex::default(),
             key_file: None,
             proof: Mutex::default(),
             login: None,
             first_login: OnceCell::new(),
-        })
-    }
-
-    /// The same nodes over other connections, asked with the same rights.
-    pub(super) fn again(&self) -> Self {
-        let (key, proof) = (self.key.lock().clone(), self.proof.lock().clone());
-        Self {
-            addresses: self.addresses.clone(),
-            last: AtomicUsize::new(self.last.load(Ordering::Relaxed)),
-            idle: Mutex::default(),
-            flag: self.flag,
-            trust: self.trust.clone(),
-            key: Mutex::new(key),
-            key_file: self.key_file.clone(),
-            proof: Mutex::new(proof),
-            login: self.login.clone(),
-            first_login: OnceCell::new(),
         }
     }
 
-    /// Another node, asked in the same way and with the same rights.
+    /// Returns a second client for the same nodes with the same credentials.
+    pub(super) fn again(&self) -> Self {
+        Self {
+            preferred: AtomicUsize::new(self.preferred.load(Ordering::Relaxed)),
+            flag: self.flag,
+            key: Mutex::new(self.key.lock().clone()),
+            key_file: self.key_file.clone(),
+            proof: Mutex::new(self.proof.lock().clone()),
+            login: self.login.clone(),
+            ..Self::with_client(self.endpoints.clone(), self.client.clone())
+        }
+    }
+
+    /// Returns a client for another node, with the same TLS settings and token or secret.
     pub(super) fn at(&self, address: &str) -> Result<Self, String> {
-        let (trust, proof) = (self.trust.clone(), Mutex::new(self.proof.lock().clone()));
-        Ok(Self { trust, proof, ..Self::new(address, None)? })
+        let (endpoints, _) = Self::configure(address, None)?;
+        let endpoints = Endpoints { is_tls: self.endpoints.is_tls, ..endpoints };
+        let proof = Mutex::new(self.proof.lock().clone());
+        Ok(Self { proof, ..Self::with_client(endpoints, self.client.clone()) })
     }
 
     /// Shows this token from now on.
@@ -296,148 +335,110 @@ impl Remote {
         Ok(answer)
     }
 
-    /// Asks the node that answered last. When it is not well the next one is asked, unless this one may have
-    /// changed something.
+    /// Sends a request to the preferred node. If that fails, tries the other nodes in turn, unless the
+    /// request is a write that may have been applied.
     async fn send_to_one(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
-        let patience = if self.addresses.len() > 1 { NODE_PATIENCE } else { PATIENCE };
-        let mut tries = self.addresses.len();
-        loop {
-            tries -= 1;
-            let at = self.last.load(Ordering::Relaxed);
-            let asked = tokio::time::timeout(patience, self.exchange(message)).await;
-            let asked = asked.unwrap_or_else(|_| {
-                let (all, flag) = (self.addresses.join(", "), self.flag);
-                Err(format!("{all}: no answer within {patience:?}: name another node with {flag}"))
-            });
-            let is_well =
-                matches!(&asked, Ok(Answer { status, .. }) if !(502..=504).contains(status));
-            if is_well || self.addresses.len() == 1 {
-                return asked;
+        let addresses = &self.endpoints.addresses;
+        let is_read = message.method == Method::GET;
+        let first = self.preferred.load(Ordering::Relaxed);
+        let (mut errors, mut unavailable) = (Vec::new(), None);
+        for (at, address) in addresses.iter().enumerate().cycle().skip(first).take(addresses.len())
+        {
+            let mut result = self.exchange(address, message).await;
+            // The server may have closed an idle connection just as it was reused.
+            if is_read && matches!(result, Err(HttpError::Interrupted(_))) {
+                result = self.exchange(address, message).await;
             }
-            // Others may have seen it before.
-            let next = (at + 1) % self.addresses.len();
-            if self.last.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-                self.idle.lock().clear();
-            }
-            if tries == 0 || message.method != Method::GET {
-                return asked;
-            }
-        }
-    }
-
-    async fn exchange(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
-        loop {
-            let (line, is_kept) = match self.kept().await {
-                Some(line) => (line, true),
-                None => (self.connect().await?, false),
-            };
-            let address = line.address.clone();
-            let request = self.request(&address, message)?;
-            match line.ask(request).await {
-                Ok((answer, line)) => {
-                    self.idle.lock().extend(line);
+            let may_be_applied = match result {
+                Ok(answer) if !(502..=504).contains(&answer.status) => {
+                    self.preferred.store(at, Ordering::Relaxed);
                     return Ok(answer);
                 }
-                // The other side had ended the connection before anything was sent, or nothing is changed by
-                // asking again.
-                Err(error) if is_kept && (error.is_canceled() || message.method == Method::GET) => {
+                Ok(answer) => {
+                    unavailable = Some(answer);
+                    !is_read
                 }
                 Err(error) => {
-                    // Over TLS 1.3 a node refuses a certificate only after the client's handshake has ended.
-                    let or = self.trust.as_ref().map_or("", |_| {
-                        " If it wants a certificate of its clients, show one that it trusts with --certificate-file"
-                    });
-                    return Err(format!("{address}: {error}: is this Quorate's HTTP port?{or}"));
+                    errors.push(format!("{address}: {error}{}", self.advice(&error)));
+                    !is_read && !error.is_unsent()
                 }
-            }
-        }
-    }
-
-    /// A connection that is still open.
-    async fn kept(&self) -> Option<Line> {
-        loop {
-            let mut line = self.idle.lock().pop()?;
-            if line.is_open().await {
-                return Some(line);
-            }
-        }
-    }
-
-    /// A connection to the node that answered last, or to the next one that does.
-    async fn connect(&self) -> Result<Line, String> {
-        let (count, last) = (self.addresses.len(), self.last.load(Ordering::Relaxed));
-        let mut why = String::new();
-        for at in (0..count).map(|step| (last + step) % count) {
-            let Some(address) = self.addresses.get(at) else { break };
-            let connected = if count == 1 {
-                self.connect_to(address).await
-            } else {
-                let waited = tokio::time::timeout(CONNECT_PATIENCE, self.connect_to(address)).await;
-                waited.unwrap_or_else(|_| Err(format!("no answer within {CONNECT_PATIENCE:?}")))
             };
-            match connected {
-                Ok(line) => {
-                    self.last.store(at, Ordering::Relaxed);
-                    return Ok(line);
-                }
-                Err(error) => {
-                    let before = if why.is_empty() { "" } else { "; " };
-                    why.push_str(&format!("{before}{address}: {error}"));
-                }
+            self.preferred.store((at + 1) % addresses.len(), Ordering::Relaxed);
+            if may_be_applied {
+                errors.push("the outcome is unknown: the request may have been applied".to_owned());
+                break;
             }
         }
-        Err(why)
+        unavailable.ok_or_else(|| errors.join("; "))
     }
 
-    async fn connect_to(&self, address: &str) -> Result<Line, String> {
-        let stream = TcpStream::connect(address).await;
-        let stream = stream.map_err(|error| {
-            let flag = self.flag;
-            format!("no node answers there ({error}): name one with {flag} http://HOST:PORT")
-        })?;
-        let line = match &self.trust {
-            None => Line::new(address.to_owned(), stream).await,
-            Some(trust) => {
-                let (host, _) = address.rsplit_once(':').unwrap_or_default();
-                let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-                let name = name.map_err(|error| error.to_string())?;
-                let stream = trust.connect(name, stream).await.map_err(|error| {
-                    crate::tls::explain_handshake_error(&error).unwrap_or_else(|| {
-                        format!("{error}: if the server does not use TLS, use http://")
-                    })
-                })?;
-                Line::new(address.to_owned(), stream).await
+    /// Returns a hint to append to the message of `error`.
+    fn advice(&self, error: &HttpError) -> String {
+        let hint = match error {
+            HttpError::Connect(_) | HttpError::Timeout(_) => {
+                return format!(" (check the address, or set another with {})", self.flag);
             }
+            HttpError::NotTls => "use http:// if the server does not have TLS enabled",
+            // In TLS 1.3 the server rejects a client certificate only after the client's handshake ends.
+            HttpError::Interrupted(_) if self.endpoints.is_tls => {
+                "check that this is the HTTP port; if the server requires a client certificate, set \
+                 --certificate-file"
+            }
+            HttpError::Interrupted(_) => "check that this is the HTTP port",
+            HttpError::Setup(_)
+            | HttpError::InvalidProxy(_)
+            | HttpError::Proxy { .. }
+            | HttpError::Handshake(_)
+            | HttpError::TooLarge(_) => return String::new(),
         };
-        line.map_err(|error| error.to_string())
+        format!(" ({hint})")
     }
 
-    fn request(
+    /// Sends one authenticated request to `address` and reads the response.
+    async fn exchange(
         &self,
         address: &str,
         message: &OutgoingRequest<'_>,
-    ) -> Result<Request<Full<Bytes>>, String> {
+    ) -> Result<Answer, HttpError> {
         let OutgoingRequest { method, path, form, body, headers } = message;
-        let authorization = match (&*self.key.lock(), &*self.proof.lock()) {
-            (Some(token), _) | (None, Some(Proof::Token(token))) => Some(format!("Bearer {token}")),
-            (None, Some(Proof::Secret(secret))) => {
-                let request = signature::SignedRequest { method: method.as_str(), path, body };
-                Some(signature::sign(secret.as_bytes(), &request)?)
+        let scheme = if self.endpoints.is_tls { "https" } else { "http" };
+        let url = Url::parse(&format!("{scheme}://{address}{path}"))
+            .map_err(|error| HttpError::Setup(error.to_string()))?;
+        let authorization = self.authorization(&url, message)?;
+        let mut headers = headers.to_vec();
+        headers.push(("content-type", form));
+        headers.extend(authorization.as_deref().map(|value| ("authorization", value)));
+        let (_, timeout) = self.endpoints.timeouts();
+        let request =
+            HttpRequest { method: method.clone(), url, headers, body: body.clone(), timeout };
+        let response = self.client.send(request).await?;
+        let status = response.status().as_u16();
+        let revision = response.headers().get("quorate-revision");
+        let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
+        // Backups and exports are as large as the cluster's data.
+        Ok(Answer { status, revision, body: response.body(usize::MAX).await? })
+    }
+
+    /// Returns the value of the `Authorization` header, if there is a credential.
+    fn authorization(
+        &self,
+        url: &Url,
+        message: &OutgoingRequest<'_>,
+    ) -> Result<Option<String>, HttpError> {
+        match (&*self.key.lock(), &*self.proof.lock()) {
+            (Some(token), _) | (None, Some(Proof::Token(token))) => {
+                Ok(Some(format!("Bearer {token}")))
             }
-            (None, None) => None,
-        };
-        let mut request = Request::builder()
-            .method(method)
-            .uri(*path)
-            .header(HOST, address)
-            .header(CONTENT_TYPE, *form);
-        if let Some(authorization) = authorization {
-            request = request.header(AUTHORIZATION, authorization);
+            (None, Some(Proof::Secret(secret))) => {
+                // Sign the path as it is sent: parsing a URL may percent-encode more characters.
+                let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+                let path = &format!("{}{query}", url.path());
+                let OutgoingRequest { method, body, .. } = message;
+                let request = signature::SignedRequest { method: method.as_str(), path, body };
+                signature::sign(secret.as_bytes(), &request).map(Some).map_err(HttpError::Setup)
+            }
+            (None, None) => Ok(None),
         }
-        for (name, value) in *headers {
-            request = request.header(*name, *value);
-        }
-        request.body(Full::new(body.clone())).map_err(|error| error.to_string())
     }
 }
 
@@ -446,7 +447,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_a_url_or_an_address() {
+    fn server_accepts_urls_and_addresses() {
         for (server, want) in [
             ("http://127.0.0.1:8848", Some("127.0.0.1:8848")),
             ("http://node-1", Some("node-1:8848")),
@@ -459,9 +460,9 @@ mod tests {
             ("", None),
         ] {
             let made = Remote::new(server, None).ok();
-            let is_secure = made.as_ref().is_some_and(|made| made.trust.is_some());
+            let is_secure = made.as_ref().is_some_and(|made| made.endpoints.is_tls);
             assert_eq!(is_secure, server.starts_with("https"), "{server}");
-            let made = made.map(|made| made.addresses.join(" "));
+            let made = made.map(|made| made.endpoints.addresses.join(" "));
             assert_eq!(made.as_deref(), want, "{server}");
         }
     }

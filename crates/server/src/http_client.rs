@@ -1,0 +1,157 @@
+//! The HTTP client that the server uses for OIDC providers and the CLI uses for Quorate and Nacos.
+//!
+//! The client never follows a redirect and never repeats a request that may have reached the
+//! server. Instance health checks do not use it, because they must connect to exactly the address
+//! that the allowlist approved.
+
+mod error;
+mod proxy;
+#[cfg(test)]
+mod tests;
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use hyper::header::HeaderMap;
+use hyper::{Method, StatusCode};
+use reqwest::{Client, ClientBuilder, Proxy, redirect, retry};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ClientConfig, RootCertStore};
+
+pub(crate) use reqwest::Url;
+
+pub(crate) use self::error::HttpError;
+pub(crate) use self::proxy::{ProxySettings, is_loopback};
+use crate::tls::files::trust;
+
+/// Web application firewalls commonly block requests that have no `User-Agent`.
+const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
+
+/// Maximum idle time of a connection that is reused. The CLI does not notice a closed connection
+/// while it waits for an editor or a prompt, and a write that fails on one cannot be retried.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Connection settings of an [`HttpClient`].
+pub(crate) struct HttpClientOptions {
+    /// TLS configuration. `None` if the client requests only `http://` URLs.
+    pub(crate) tls: Option<ClientConfig>,
+    pub(crate) proxies: ProxySettings,
+    /// Timeout for name resolution, the TCP connection, the proxy tunnel and the TLS handshake.
+    pub(crate) connect_timeout: Duration,
+}
+
+/// An outgoing request.
+pub(crate) struct HttpRequest<'a> {
+    pub(crate) method: Method,
+    pub(crate) url: Url,
+    pub(crate) headers: Vec<(&'static str, &'a str)>,
+    pub(crate) body: Bytes,
+    /// Timeout from connecting until the end of the response body.
+    pub(crate) timeout: Duration,
+}
+
+/// A response whose body has not been read yet.
+#[derive(Debug)]
+pub(crate) struct HttpResponse {
+    inner: reqwest::Response,
+    timeout: Duration,
+}
+
+/// An HTTP/1.1 client. Clones share one connection pool.
+#[derive(Clone)]
+pub(crate) struct HttpClient {
+    inner: Client,
+    proxies: Arc<ProxySettings>,
+}
+
+impl HttpClient {
+    /// Creates a client. May block to read the system trust store.
+    ///
+    /// # Errors
+    /// [`HttpError::Setup`] if TLS cannot be configured.
+    pub(crate) fn new(options: HttpClientOptions) -> Result<Self, HttpError> {
+        Self::with_builder(Client::builder(), options)
+    }
+
+    fn with_builder(builder: ClientBuilder, options: HttpClientOptions) -> Result<Self, HttpError> {
+        let HttpClientOptions { tls, proxies, connect_timeout } = options;
+        let tls = match tls {
+            Some(tls) => tls,
+            None if proxies.has_tls_proxy() => trust(&[]).map_err(HttpError::Setup)?,
+            // Reading the system trust store would slow down every command and readiness probe.
+            None => without_roots().map_err(|error| HttpError::Setup(error.to_string()))?,
+        };
+        let proxies = Arc::new(proxies);
+        let selector = Arc::clone(&proxies);
+        // `localhost` is exempt from TLS and proxies, so DNS must not decide where it leads.
+        let localhost: [SocketAddr; 2] =
+            [(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()];
+        let inner = builder
+            .tls_backend_preconfigured(tls)
+            .user_agent(USER_AGENT)
+            .redirect(redirect::Policy::none())
+            .retry(retry::never())
+            // `send` has already rejected requests for which `select` fails.
+            .proxy(Proxy::custom(move |url| selector.select(url).ok().flatten().cloned()))
+            .resolve_to_addrs("localhost", &localhost)
+            .connect_timeout(connect_timeout)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build()
+            .map_err(|error| HttpError::setup(&error))?;
+        Ok(Self { inner, proxies })
+    }
+
+    /// Sends a request and waits for the response headers.
+    ///
+    /// # Errors
+    /// Any [`HttpError`]. [`HttpError::is_unsent`] tells whether the request can safely be repeated.
+    pub(crate) async fn send(&self, request: HttpRequest<'_>) -> Result<HttpResponse, HttpError> {
+        let HttpRequest { method, url, headers, body, timeout } = request;
+        let proxy = self.proxies.select(&url)?;
+        let mut request = self.inner.request(method, url).timeout(timeout).body(body);
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
+        match request.send().await {
+            Ok(inner) => Ok(HttpResponse { inner, timeout }),
+            Err(error) => Err(HttpError::classify(&error, proxy, timeout)),
+        }
+    }
+}
+
+impl HttpResponse {
+    pub(crate) fn status(&self) -> StatusCode {
+        self.inner.status()
+    }
+
+    pub(crate) fn headers(&self) -> &HeaderMap {
+        self.inner.headers()
+    }
+
+    /// Reads the complete body.
+    ///
+    /// # Errors
+    /// The body exceeds `max_bytes`, the request times out, or the connection fails.
+    pub(crate) async fn body(mut self, max_bytes: usize) -> Result<Bytes, HttpError> {
+        let mut body = BytesMut::new();
+        loop {
+            let chunk = self.inner.chunk().await;
+            match chunk.map_err(|error| HttpError::classify(&error, None, self.timeout))? {
+                None => return Ok(body.freeze()),
+                Some(chunk) if chunk.len() > max_bytes - body.len() => {
+                    return Err(HttpError::TooLarge(max_bytes));
+                }
+                Some(chunk) => body.extend_from_slice(&chunk),
+            }
+        }
+    }
+}
+
+/// Returns a TLS configuration that trusts no server.
+fn without_roots() -> Result<ClientConfig, rustls::Error> {
+    let builder = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?;
+    Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+}

@@ -2,6 +2,7 @@
 //! keys of their own.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +15,7 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
+use hyper::header::{ACCEPT, HeaderMap};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
@@ -43,7 +45,7 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    fn rsa(id: &'static str) -> Self {
+    pub(crate) fn rsa(id: &'static str) -> Self {
         let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
         let whole = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).unwrap();
         // What stands before the key itself has this length for keys of 2048 bits (RFC 5208 §5).
@@ -68,12 +70,19 @@ impl Signer {
         let header = Header { kid: Some(self.id.to_owned()), ..Header::new(self.algorithm) };
         encode(&header, claims, &self.key).unwrap()
     }
+
+    pub(crate) fn sign_without_key_id(&self, claims: &Value) -> String {
+        encode(&Header::new(self.algorithm), claims, &self.key).unwrap()
+    }
 }
 
 /// An issuer. Its requests are answered until it is dropped.
-struct Issuer {
-    url: String,
-    keys: Arc<Mutex<Vec<Value>>>,
+pub(crate) struct Issuer {
+    pub(crate) url: String,
+    pub(crate) address: SocketAddr,
+    /// The headers of every request that it has received.
+    pub(crate) requests: Arc<Mutex<Vec<HeaderMap>>>,
+    pub(crate) keys: Arc<Mutex<Vec<Value>>>,
     /// How often its keys were fetched.
     fetched: Arc<AtomicUsize>,
     accepting: JoinHandle<()>,
@@ -87,11 +96,23 @@ impl Drop for Issuer {
 
 impl Issuer {
     /// `certificate`: the name of its files; none: it speaks plain HTTP.
-    async fn start(certificate: Option<&str>, signers: &[&Signer]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    pub(crate) async fn start(certificate: Option<&str>, signers: &[&Signer]) -> Self {
         let scheme = if certificate.is_some() { "https" } else { "http" };
-        let url =
-            format!("{scheme}://localhost:{}/realms/x", listener.local_addr().unwrap().port());
+        let url = |port| format!("{scheme}://localhost:{port}/realms/x");
+        Self::start_as(url, certificate, signers).await
+    }
+
+    /// Starts an issuer whose URL is computed from its port. The path must be `/realms/x` or empty.
+    pub(crate) async fn start_as(
+        url: impl FnOnce(u16) -> String,
+        certificate: Option<&str>,
+        signers: &[&Signer],
+    ) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let url = url(address.port());
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&requests);
         let keys = Arc::new(Mutex::new(signers.iter().map(|it| it.public()).collect()));
         let fetched = Arc::new(AtomicUsize::new(0));
         let tls = certificate.map(acceptor);
@@ -100,7 +121,10 @@ impl Issuer {
         let accepting = tracker.spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let answer = |request| answer(&its, &answers, &count, &request);
+                let answer = |request: Request<Incoming>| {
+                    received.lock().push(request.headers().clone());
+                    answer(&its, &answers, &count, &request)
+                };
                 // Who does not trust it breaks off.
                 match &tls {
                     None => serve(stream, answer).await,
@@ -112,17 +136,17 @@ impl Issuer {
                 }
             }
         });
-        Self { url, keys, fetched, accepting }
+        Self { url, address, requests, keys, fetched, accepting }
     }
 
     /// What it says of a job of the repository `acme/orders`.
-    fn claims(&self) -> Value {
+    pub(crate) fn claims(&self) -> Value {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
         json!({"iss": self.url, "aud": "quorate", "sub": "repo:acme/orders:ref:refs/heads/main",
             "repository": "acme/orders", "nbf": now - 5, "exp": now + 300})
     }
 
-    async fn add_to(&self, guarded: &Guarded) {
+    pub(crate) async fn add_to(&self, guarded: &Guarded) {
         let claim = ["--claim", "repository=acme/orders", "--role", "developer"];
         let add = ["issuer", "add", "ci", "--url", &self.url, "--audience", "quorate"];
         run(&guarded.cluster, &[&add[..], &claim].concat()).await;
@@ -157,31 +181,37 @@ fn answer(
     fetched: &AtomicUsize,
     request: &Request<Incoming>,
 ) -> Response<Full<Bytes>> {
-    let body = match request.uri().path() {
-        "/realms/x/.well-known/openid-configuration" => {
-            json!({"issuer": url, "jwks_uri": format!("{url}/keys")})
+    let (media_type, body) = match request.uri().path().trim_start_matches("/realms/x") {
+        "/.well-known/openid-configuration" => {
+            let keys = format!("{}/keys", url.trim_end_matches('/'));
+            ("application/json", json!({"issuer": url, "jwks_uri": keys}))
         }
-        "/realms/x/keys" => {
+        "/keys" => {
             fetched.fetch_add(1, Ordering::SeqCst);
-            json!({"keys": *keys.lock()})
+            ("application/jwk-set+json", json!({"keys": *keys.lock()}))
         }
-        _ => {
-            let mut response = Response::default();
-            *response.status_mut() = StatusCode::NOT_FOUND;
-            return response;
-        }
+        _ => return empty(StatusCode::NOT_FOUND),
     };
+    // Like kube-apiserver, serve each document in one media type only.
+    let accept = request.headers().get(ACCEPT).map_or("*/*", |accept| accept.to_str().unwrap());
+    if !accept.split(',').any(|accepted| [media_type, "*/*"].contains(&accepted.trim())) {
+        return empty(StatusCode::NOT_ACCEPTABLE);
+    }
     Response::new(Full::new(body.to_string().into()))
 }
 
+fn empty(status: StatusCode) -> Response<Full<Bytes>> {
+    Response::builder().status(status).body(Full::default()).unwrap()
+}
+
 /// Status and text of what who has this token gets of a configuration.
-async fn read(guarded: &Guarded, token: &str, path: &str) -> (u16, String) {
+pub(crate) async fn read(guarded: &Guarded, token: &str, path: &str) -> (u16, String) {
     let header = ("Authorization", &*format!("Bearer {token}"));
     let answer = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
     (answer.status, answer.text().to_owned())
 }
 
-fn with(claims: &Value, name: &str, value: impl Into<Value>) -> Value {
+pub(crate) fn with(claims: &Value, name: &str, value: impl Into<Value>) -> Value {
     let mut claims = claims.clone();
     claims[name] = value.into();
     claims
@@ -237,7 +267,7 @@ async fn a_job_comes_in_with_the_token_of_its_issuer() {
         let (status, text) = read(&guarded, &Signer::ec("third").sign(&claims), &path).await;
         assert!(status == 503 && text.contains("issuer"), "{status} {text}");
     }
-    assert_eq!(issuer.fetched.load(Ordering::SeqCst), 1);
+    assert_eq!(issuer.fetched.load(Ordering::SeqCst), 2, "by issuer add, and for the first token");
 }
 
 #[tokio::test]
@@ -307,6 +337,7 @@ async fn issuers_are_asked_over_tls_that_is_checked() {
 
 #[tokio::test]
 async fn entries_say_who_is_meant() {
+    let issuer = Issuer::start(None, &[&Signer::ec("key")]).await;
     let guarded = Guarded::start(1).await;
     let add = async |url: &str, rest: &[&str]| {
         let words = ["issuer", "add", "ci", "--url", url, "--audience", "quorate"];
@@ -316,14 +347,14 @@ async fn entries_say_who_is_meant() {
     let both = [claim, role].concat();
     let refused = add("http://issuer.example", &both).await.refused();
     assert!(refused.contains("https://"), "{refused}");
-    assert!(add("https://issuer.example", &role).await.refused().contains("--claim"));
-    assert!(add("https://issuer.example", &claim).await.refused().contains("--role"));
+    assert!(add(&issuer.url, &role).await.refused().contains("--claim"));
+    assert!(add(&issuer.url, &claim).await.refused().contains("--role"));
     let admin = ["--claim", "sub=x", "--role", "ROLE_ADMIN"];
-    assert!(add("https://issuer.example", &admin).await.refused().contains("ROLE_ADMIN"));
+    assert!(add(&issuer.url, &admin).await.refused().contains("ROLE_ADMIN"));
     let twice = [&both[..], &["--claim", "sub=y"]].concat();
-    assert!(add("https://issuer.example", &twice).await.refused().contains("one pattern"));
-    add("https://issuer.example", &both).await.done();
-    assert!(add("https://issuer.example", &both).await.refused().contains("already"));
+    assert!(add(&issuer.url, &twice).await.refused().contains("one pattern"));
+    add(&issuer.url, &both).await.done();
+    assert!(add(&issuer.url, &both).await.refused().contains("already"));
     // Who gets the role again later does not come in by what was said of the old one.
     run(&guarded.cluster, &["role", "remove", "developer"]).await;
     let listed = run(&guarded.cluster, &["issuer", "--json", "list"]).await;

@@ -23,7 +23,7 @@ use crate::issuers::Signer;
 use crate::rights::{Guarded, config, run};
 
 /// What an issuer knows.
-struct Known {
+pub(crate) struct Known {
     signer: Signer,
     /// Of `ada`, its one user; `None`: removed.
     groups: Option<Vec<&'static str>>,
@@ -33,12 +33,20 @@ struct Known {
     returned_to: String,
     /// Whether its answers to browsers say of whom they are.
     says_who: bool,
+    /// `scopes_supported` of the discovery document.
+    pub(crate) scopes: Vec<&'static str>,
+    /// Claims that are added to, or replace those of, the ID token. `null` removes a claim.
+    pub(crate) claims: Value,
+    /// The `Authorization` header of the last token request.
+    pub(crate) authorization: String,
+    /// If set, every token request fails with this body.
+    pub(crate) error: Option<Value>,
 }
 
 /// An issuer. Its requests are answered until it is dropped.
-struct Provider {
-    url: String,
-    known: Arc<Mutex<Known>>,
+pub(crate) struct Provider {
+    pub(crate) url: String,
+    pub(crate) known: Arc<Mutex<Known>>,
     accepting: JoinHandle<()>,
 }
 
@@ -49,7 +57,7 @@ impl Drop for Provider {
 }
 
 impl Provider {
-    async fn start(says_who: bool) -> Self {
+    pub(crate) async fn start(says_who: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let known = Arc::new(Mutex::new(Known {
@@ -58,6 +66,10 @@ impl Provider {
             refresh_token: 0,
             returned_to: String::new(),
             says_who,
+            scopes: Vec::new(),
+            claims: json!({}),
+            authorization: String::new(),
+            error: None,
         }));
         let (its, shared) = (url.clone(), Arc::clone(&known));
         let tracker = TaskTracker::new();
@@ -75,7 +87,7 @@ impl Provider {
     }
 
     /// Lets people in who are of its group `shop`.
-    async fn add_to(&self, guarded: &Guarded, name: &str) -> String {
+    pub(crate) async fn add_to(&self, guarded: &Guarded, name: &str) -> String {
         let add = ["issuer", "add", name, "--url", &self.url, "--audience", "console", "--login"];
         let more = ["--claim", "groups=shop", "--role", "developer"];
         run(&guarded.cluster, &[&add[..], &more].concat()).await
@@ -108,12 +120,16 @@ async fn answer(
         "/.well-known/openid-configuration" => {
             let about = json!({"issuer": url, "jwks_uri": format!("{url}/keys"),
                 "authorization_endpoint": format!("{url}/authorize"),
-                "token_endpoint": format!("{url}/token"),
+                "token_endpoint": format!("{url}/token"), "scopes_supported": known.scopes,
                 "authorization_response_iss_parameter_supported": known.says_who});
             (StatusCode::OK, about)
         }
         "/keys" => (StatusCode::OK, json!({"keys": [known.signer.public()]})),
-        "/token" => known.tokens(url, &body),
+        "/token" => {
+            let authorization = head.headers.get("authorization").map(|it| it.to_str().unwrap());
+            known.authorization = authorization.unwrap_or_default().to_owned();
+            known.tokens(url, &body)
+        }
         path => panic!("nobody asks for {path}"),
     };
     let mut response = Response::new(Full::new(told.to_string().into()));
@@ -123,6 +139,9 @@ async fn answer(
 
 impl Known {
     fn tokens(&mut self, url: &str, form: &str) -> (StatusCode, Value) {
+        if let Some(error) = &self.error {
+            return (StatusCode::BAD_REQUEST, error.clone());
+        }
         let of = |name: &str| {
             let mut pairs = form.split('&').filter_map(|pair| pair.split_once('='));
             pairs.find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
@@ -134,8 +153,12 @@ impl Known {
             return (StatusCode::BAD_REQUEST, json!({"error": "invalid_grant"}));
         };
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-        let id_token = self.signer.sign(&json!({"iss": url, "aud": "console", "sub": "7",
-            "preferred_username": "ada", "groups": groups, "nonce": of("code"), "exp": now + 60}));
+        let mut claims = json!({"iss": url, "aud": "console", "sub": "7",
+            "preferred_username": "ada", "groups": groups, "nonce": of("code"), "exp": now + 60});
+        let all = claims.as_object_mut().unwrap();
+        all.extend(self.claims.as_object().unwrap().clone());
+        all.retain(|_, value| !value.is_null());
+        let id_token = self.signer.sign(&claims);
         self.refresh_token += 1;
         self.returned_to = of("redirect_uri").unwrap_or_default();
         let refresh_token = self.refresh_token.to_string();
@@ -153,38 +176,44 @@ async fn ask(guarded: &Guarded, what: &str, json: &Value) -> (u16, Value) {
 }
 
 /// A login that a page has begun, and where its browser is to come back.
-struct Begun {
+pub(crate) struct Begun {
+    /// The query of the authorization request.
+    pub(crate) query: String,
     kept: Value,
     redirect_uri: String,
 }
 
-async fn begin(guarded: &Guarded, issuer: &str) -> Begun {
+pub(crate) async fn begin(guarded: &Guarded, issuer: &str) -> Begun {
     let (status, begun) = ask(guarded, "begin", &json!({"issuer": issuer})).await;
     assert_eq!(status, 200, "{begun}");
     let (_, query) = begun["address"].as_str().unwrap().split_once('?').unwrap();
     let redirect_uri = query.split('&').find_map(|pair| pair.strip_prefix("redirect_uri="));
-    Begun { kept: begun["kept"].clone(), redirect_uri: redirect_uri.unwrap().to_owned() }
+    Begun {
+        query: query.to_owned(),
+        kept: begun["kept"].clone(),
+        redirect_uri: redirect_uri.unwrap().to_owned(),
+    }
 }
 
 /// Ends it with a code of an issuer; `iss`: of whom the answer says to be.
-async fn end(guarded: &Guarded, begun: &Begun, iss: Option<&str>) -> (u16, Value) {
+pub(crate) async fn end(guarded: &Guarded, begun: &Begun, iss: Option<&str>) -> (u16, Value) {
     let kept = &begun.kept;
     let end = json!({"kept": kept, "code": kept["nonce"], "state": kept["state"], "iss": iss});
     ask(guarded, "end", &end).await
 }
 
-async fn log_in(guarded: &Guarded) -> String {
+pub(crate) async fn log_in(guarded: &Guarded) -> String {
     let (status, told) = end(guarded, &begin(guarded, "sso").await, None).await;
     assert_eq!((status, told["username"].as_str()), (200, Some("sso ada (7)")), "{told}");
     told["accessToken"].as_str().unwrap().to_owned()
 }
 
-async fn reads(guarded: &Guarded, token: &str) -> u16 {
+pub(crate) async fn reads(guarded: &Guarded, token: &str) -> u16 {
     let header = [("accessToken", token)];
     guarded.cluster.client(0).get_with(&config("dev", "a"), &header).await.unwrap().status
 }
 
-async fn is_kept_out(guarded: &Guarded, token: &str) {
+pub(crate) async fn is_kept_out(guarded: &Guarded, token: &str) {
     wait_until("an end", READY, async || (reads(guarded, token).await == 403).then_some(())).await;
 }
 

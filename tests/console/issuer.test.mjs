@@ -195,10 +195,11 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
   }
   assert.match(await quorate("audit", "--refused"), /login.*good/);
   // Each is another issuer, which is asked for the first time.
-  const first = { huge: "length limit", away: "302", wrong: "400", silent: "no answer within", liar: "is of the issuer" };
+  const first = { huge: "length limit", away: "302", wrong: "400", silent: "no response within", liar: "declares the issuer" };
   const liar = (response) => response.end(`{"issuer":"https://issuer.example"}`);
-  mock.faults = { huge, away, wrong, silent, liar };
+  // The providers break after they were added: `issuer add` rejects one that declares another issuer.
   for (const name of Object.keys(first)) await enroll(name, `${mock.url}/${name}`);
+  mock.faults = { huge, away, wrong, silent, liar };
   const begin = async ([name, why]) => {
     const { status, message } = await send("begin", { issuer: name });
     assert.ok(status === 502 && message.includes(why), `${name}: ${status} ${message}`);
@@ -207,7 +208,7 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
   mock.faults = {};
   mock.about = { authorization_endpoint: "http://elsewhere.example/login" };
   await enroll("astray", `${mock.url}/astray`);
-  await begin(["astray", "elsewhere"]);
+  await begin(["astray", "authorization endpoint"]);
   assert.equal(mock.elsewhere, 0, "nobody follows a redirect");
 });
 

@@ -34,12 +34,12 @@ use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
-use rustls::pki_types::CertificateDer;
 use subtle::ConstantTimeEq;
 
 pub(crate) use self::caller::{Caller, Denied, LONGEST_WRITER, Need, Origin, Session};
 pub(crate) use self::directory::{BindAccount, DirectorySettings};
-pub(crate) use self::issuers::browser::{ClientSecrets, IssuerLogin, NoLogin, Returned};
+pub(crate) use self::issuers::browser::{IssuerLogin, NoLogin, Returned};
+pub(crate) use self::issuers::files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::issuers::refresh::{Later, Silences};
 pub(crate) use self::last::LastCaller;
 pub(crate) use self::login::{Credentials, LoggedIn};
@@ -87,10 +87,8 @@ pub(crate) struct AccessSettings {
     pub(crate) token_ttl: Duration,
     /// Tokens that a Nacos cluster has signed with it count, too.
     pub(crate) token_key: Option<TokenKey>,
-    /// Who vouches for issuers of tokens, beside those whom everybody trusts.
-    pub(crate) issuer_authorities: Vec<CertificateDer<'static>>,
-    /// What they want to be shown by this cluster when people log in there.
-    pub(crate) issuer_secrets: ClientSecrets,
+    /// CA certificates and client secrets for OIDC providers.
+    pub(crate) issuer_files: Arc<IssuerFiles>,
     /// How often they are asked about those who have logged in there.
     pub(crate) issuer_ask_every: Duration,
     /// Where users are looked up who have no password here.
@@ -143,10 +141,9 @@ type Judgement = Result<Arc<Session>, &'static str>;
 
 impl Access {
     pub(crate) fn new(node: Node, mut settings: AccessSettings, audit: Arc<Audit>) -> Self {
-        let authorities = std::mem::take(&mut settings.issuer_authorities);
         let directory = settings.directory.take().map(Directory::new);
-        let secrets = std::mem::take(&mut settings.issuer_secrets);
-        let issuers = Issuers::new(authorities, secrets, settings.issuer_failures.clone());
+        let issuers =
+            Issuers::new(Arc::clone(&settings.issuer_files), settings.issuer_failures.clone());
         let passwords = Passwords::new(settings.password_checks.clone());
         Self {
             node,

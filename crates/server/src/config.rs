@@ -32,7 +32,7 @@ use self::reader::Reader;
 pub(crate) use self::secret::ClusterSecret;
 use self::settings::Settings;
 use crate::access::records::Mode;
-use crate::access::{ClientSecrets, DirectorySettings, TokenKey};
+use crate::access::{DirectorySettings, IssuerFiles, TokenKey};
 use crate::audit::Bounds;
 use crate::tls::Tls;
 use crate::tls::peers::PeerTls;
@@ -92,8 +92,8 @@ pub(crate) struct Config {
     pub(crate) audit: Bounds,
     /// Who vouches for issuers of tokens, beside those whom everybody trusts.
     pub(crate) issuer_authorities: Vec<CertificateDer<'static>>,
-    /// What issuers want to be shown when people log in there.
-    pub(crate) issuer_secrets: ClientSecrets,
+    /// CA certificates and client secrets for OIDC providers.
+    pub(crate) issuer_files: Arc<IssuerFiles>,
     /// How often they are asked about those who have logged in there.
     pub(crate) issuer_ask_every: Duration,
     /// Where users are looked up who have no password here.
@@ -242,7 +242,7 @@ impl Config {
         let token_ttl = reader.time("token_ttl", 60_000..=2_592_000_000, 18_000_000);
         let token_key = reader.value("token_key_file", secret::token_key);
         let audit = audit_bounds(reader);
-        let (issuer_authorities, issuer_secrets) = reader.issuers();
+        let (issuer_authorities, issuer_files) = reader.issuers();
         let issuer_ask_every = reader.time("issuer_ask_every", 1_000..=86_400_000, 300_000);
         let directory = reader.directory(&issuer_authorities);
         let log = reader
@@ -276,7 +276,7 @@ impl Config {
             token_key,
             audit,
             issuer_authorities,
-            issuer_secrets,
+            issuer_files,
             issuer_ask_every,
             directory,
             cluster_secret,

@@ -214,6 +214,8 @@ fn follow_certificates(
         tasks.spawn(stop.clone().run_until_cancelled_owned(following));
     }
     expiry.note("issuer_ca_file", &config.issuer_authorities);
+    let reloading = Arc::clone(&config.issuer_files).reload_on_change(Arc::clone(expiry));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(reloading));
     tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(expiry).tell()));
 }
 
@@ -412,8 +414,7 @@ async fn access_settings(
         operator_key: data_dir::operator_key(&config.data_dir).unwrap_or_else(failed),
         token_ttl: config.token_ttl,
         token_key: config.token_key.clone(),
-        issuer_authorities: config.issuer_authorities.clone(),
-        issuer_secrets: config.issuer_secrets.clone(),
+        issuer_files: Arc::clone(&config.issuer_files),
         issuer_ask_every: config.issuer_ask_every,
         directory: config.directory.clone(),
         issuer_failures,

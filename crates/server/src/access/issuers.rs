@@ -4,11 +4,15 @@
 
 pub(super) mod browser;
 mod fetch;
+pub(super) mod files;
+mod groups;
+mod parameters;
 mod place;
 pub(super) mod refresh;
 mod said;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,18 +22,19 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, Header, Validation, decode, decode_header};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use quorate_core::store::State;
-use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use self::browser::{ClientSecrets, MOST_CHANGED, NoLogin};
-use self::fetch::{Discovery, Keys, PublicKey};
+use self::browser::{MOST_CHANGED, NoLogin};
+use self::fetch::{Discovery, Keys};
+use self::files::IssuerFiles;
+pub(crate) use self::parameters::RESERVED_PARAMETERS;
 pub(crate) use self::place::WebAddress;
 pub(super) use self::said::IssuerClaims;
 use super::records::{self, Issuer};
@@ -43,6 +48,10 @@ const FRESH: Duration = Duration::from_hours(1);
 const ASK_EVERY: Duration = Duration::from_mins(1);
 /// How long a request waits for keys: clients give up after three seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for fetching a provider's metadata and keys in the background.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of keys tried for one token, which bounds the work for an unauthenticated request.
+const MAX_CANDIDATE_KEYS: usize = 10;
 /// Longest name of a user, as OpenID Connect Core §2 has it.
 const LONGEST_SUBJECT: usize = 255;
 
@@ -112,23 +121,17 @@ pub(crate) struct Issuers {
     wanted: Notify,
     /// Counts answers.
     answers: watch::Sender<u64>,
-    /// Beside the authorities that everybody trusts.
-    authorities: Vec<CertificateDer<'static>>,
-    secrets: ClientSecrets,
+    files: Arc<IssuerFiles>,
     /// Those who may change a code at this moment.
     changed: Semaphore,
     failures: Counter,
 }
 
 impl Issuers {
-    pub(super) fn new(
-        authorities: Vec<CertificateDer<'static>>,
-        secrets: ClientSecrets,
-        failures: Counter,
-    ) -> Self {
+    pub(super) fn new(files: Arc<IssuerFiles>, failures: Counter) -> Self {
         let (held, wanted, answers) = Default::default();
         let changed = Semaphore::new(MOST_CHANGED);
-        Self { held, wanted, answers, authorities, secrets, changed, failures }
+        Self { held, wanted, answers, files, changed, failures }
     }
 
     /// Whether a token has the form of those that issuers make.
@@ -137,18 +140,19 @@ impl Issuers {
         algorithm.is_some_and(|it| [Algorithm::RS256, Algorithm::ES256].contains(&it))
     }
 
-    /// Reads a token that one of these has made for this cluster.
+    /// Verifies a token from one of `issuers` and returns its claims.
     ///
     /// # Errors
-    /// Why not. After [`NO_KEY`] it may be read once [`Issuers::learn`] is done.
+    /// The reason the token is invalid. After [`NO_KEY`], call [`Issuers::learn`] and try again.
     pub(super) fn read(
         &self,
         token: &str,
         issuers: &[Issuer],
         now: Instant,
     ) -> Result<IssuerClaims, &'static str> {
-        let id = decode_header(token).ok().and_then(|header| header.kid);
-        let (Some(id), Some(iss)) = (id, named_by(token)) else { return Err("token invalid!") };
+        let (Ok(header), Some(iss)) = (decode_header(token), named_by(token)) else {
+            return Err("token invalid!");
+        };
         let audiences: Vec<_> = issuers
             .iter()
             .filter(|it| it.url == iss && iss != DIRECTORY)
@@ -157,24 +161,58 @@ impl Issuers {
         if audiences.is_empty() {
             return Err("token of an unknown issuer");
         }
-        let key = self.key(&iss, &id, now).ok_or(NO_KEY)?;
-        // The key says by which algorithm, not the token.
-        let mut rules = Validation::new(key.algorithm);
-        rules.validate_nbf = true;
-        rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-        rules.set_issuer(&[&iss]);
-        rules.set_audience(&audiences);
-        let read = decode::<Value>(token, &key.key, &rules);
-        let said = IssuerClaims(read.map_err(|error| fault(error.kind()))?.claims);
-        let subject = said.subject();
-        if subject.len() > LONGEST_SUBJECT || subject.chars().any(char::is_control) {
-            return Err("token invalid!");
+        let keys = self.candidate_keys(&iss, &header, now);
+        if keys.len() > MAX_CANDIDATE_KEYS {
+            return Err(
+                "token has no unique key ID (kid), and its issuer has too many keys to try",
+            );
         }
-        Ok(said)
+        // Without a key ID, a bad signature looks the same as a key that the issuer has just added.
+        let mut rejection = NO_KEY;
+        for key in keys {
+            // The key determines the algorithm, never the token.
+            let mut rules = Validation::new(key.algorithm);
+            rules.validate_nbf = true;
+            rules.set_required_spec_claims(&["exp", "iss", "aud"]);
+            rules.set_issuer(&[&iss]);
+            rules.set_audience(&audiences);
+            match decode::<Value>(token, &key.key, &rules) {
+                Ok(decoded) => {
+                    let said = IssuerClaims(decoded.claims);
+                    let subject = said.subject();
+                    if subject.len() > LONGEST_SUBJECT || subject.chars().any(char::is_control) {
+                        return Err("token invalid!");
+                    }
+                    return Ok(said);
+                }
+                Err(error) if !matches!(error.kind(), ErrorKind::InvalidSignature) => {
+                    return Err(fault(error.kind()));
+                }
+                Err(error) if header.kid.is_some() && key.id.is_some() => {
+                    rejection = fault(error.kind());
+                }
+                Err(_) => {}
+            }
+        }
+        Err(rejection)
     }
 
-    fn key(&self, issuer: &str, id: &str, now: Instant) -> Option<Arc<PublicKey>> {
-        self.look(issuer, now, |held| held.keys.get(id).cloned())
+    /// Returns the cached keys that may have signed a token with this header: those with its key ID or,
+    /// if there are none, those of its algorithm where the token or the key has no ID.
+    fn candidate_keys(&self, issuer: &str, header: &Header, now: Instant) -> Keys {
+        let candidates = |held: &IssuerKeys| {
+            let named = held.keys.iter().filter(|key| key.id.is_some() && key.id == header.kid);
+            let mut keys: Keys = named.cloned().collect();
+            // Keys of different types may share an ID (RFC 7517 §4.5), so try the token's type first.
+            keys.sort_by_key(|key| key.algorithm != header.alg);
+            if keys.is_empty() {
+                let unnamed =
+                    held.keys.iter().filter(|key| key.id.is_none() || header.kid.is_none());
+                keys.extend(unnamed.filter(|key| key.algorithm == header.alg).cloned());
+            }
+            Some(keys)
+        };
+        self.look(issuer, now, candidates).unwrap_or_default()
     }
 
     /// Looks at what is known of an issuer, and has it asked again in time.
@@ -244,8 +282,16 @@ impl Issuers {
         loop {
             tokio::select! {
                 () = self.wanted.notified() => open.extend(self.begin().map(|it| self.ask(it))),
+                () = self.files.trust_changed() => self.allow_retries(),
                 Some(()) = open.next() => {}
             }
+        }
+    }
+
+    /// Lifts the rate limit for providers whose last fetch failed, perhaps for lack of a CA certificate.
+    fn allow_retries(&self) {
+        for held in self.held.lock().values_mut().filter(|held| !held.is_well) {
+            held.asked = None;
         }
     }
 
@@ -260,13 +306,13 @@ impl Issuers {
     }
 
     async fn ask(&self, issuer: Box<str>) {
-        let fetched = fetch::all(&issuer, &self.authorities).await;
-        if let Err(why) = &fetched {
+        let fetched = fetch::all(&issuer, &self.files, FETCH_TIMEOUT).await;
+        if let Err(error) = &fetched {
             self.failures.inc();
-            tracing::warn!(%issuer, "its keys are not to be had, those from before count for a day: {why}");
+            tracing::warn!(%issuer, %error, "cannot fetch OIDC signing keys; cached keys stay valid for 24 hours");
         }
         if let Some(held) = self.held.lock().get_mut(&issuer) {
-            held.fault = fetched.as_ref().err().cloned().unwrap_or_default();
+            held.fault = fetched.as_ref().err().map(ToString::to_string).unwrap_or_default();
             let keys = fetched.map(|(keys, about)| {
                 held.about = about.into();
                 keys
@@ -288,7 +334,11 @@ impl Access {
         if !Issuers::is_theirs(token) || known.peek().is_none() {
             return None;
         }
-        Some(self.issuers.read(token, &known.collect::<Vec<_>>(), Instant::now()))
+        let known: Vec<_> = known.collect();
+        Some(self.issuers.read(token, &known, Instant::now()).and_then(|said| {
+            said.check_groups(&known)?;
+            Ok(said)
+        }))
     }
 
     /// Has the keys of a token's issuer fetched, if its own is not known.

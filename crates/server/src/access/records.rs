@@ -172,6 +172,9 @@ pub(crate) struct Issuer {
     /// What else it is asked for when they do (RFC 6749 §3.3).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) scopes: BTreeSet<String>,
+    /// Extra parameters of the authorization request, such as Google's `access_type`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) auth_params: BTreeMap<String, String>,
 }
 
 /// Somebody who has logged in by browser at an issuer, which is asked now and then whether that one may still

@@ -200,6 +200,17 @@ fn issuers() -> Command {
                     .required(false)
                     .requires("login")
                     .action(ArgAction::Append),
+                )
+                .arg(
+                    option(
+                        "auth-param",
+                        "NAME=VALUE",
+                        "Extra parameter of the authorization request, such as access_type=offline",
+                    )
+                    .required(false)
+                    .requires("login")
+                    .action(ArgAction::Append)
+                    .value_parser(auth_param),
                 ),
         )
         .subcommand(sub("remove", "Takes its tokens no longer").visible_alias("rm").arg(name()))
@@ -210,6 +221,11 @@ fn claim(text: &str) -> Result<(String, String), String> {
         text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
     let (name, pattern) = parts.ok_or("write NAME=PATTERN")?;
     Ok((name.to_owned(), pattern.to_owned()))
+}
+
+fn auth_param(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn issuer(flags: &ArgMatches) -> Value {
@@ -230,6 +246,9 @@ fn issuer(flags: &ArgMatches) -> Value {
     }
     if let Some(scopes) = flags.get_many::<String>("scope") {
         say("scopes", json!(scopes.collect::<Vec<_>>()));
+    }
+    if let Some(parameters) = flags.get_many::<(String, String)>("auth-param") {
+        say("authParams", json!(parameters.collect::<Vec<_>>()));
     }
     issuer.into()
 }

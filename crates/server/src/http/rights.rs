@@ -116,6 +116,9 @@ enum AccessChange {
         is_for_login: bool,
         #[serde(default)]
         scopes: BTreeSet<String>,
+        /// Names and values.
+        #[serde(default)]
+        auth_params: Vec<(String, String)>,
     },
     RemoveIssuer {
         name: String,
@@ -215,9 +218,9 @@ async fn list(app: &App, with_uses: bool) -> Value {
         .collect();
     let issuers: Vec<_> = issuers::list(&app.node)
         .iter()
-        .map(|(name, Issuer { url, audience, claims, roles, is_for_login, scopes })| {
+        .map(|(name, Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params })| {
             json!({"name": name, "url": url, "audience": audience, "claims": claims, "roles": roles,
-                "isForLogin": is_for_login, "scopes": scopes})
+                "isForLogin": is_for_login, "scopes": scopes, "authParams": auth_params})
         })
         .collect();
     let counts = match app.access.stance() {
@@ -291,16 +294,23 @@ async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value,
         }
         AccessChange::RevokeToken { id } => is_done = access::revoke_token(edit, &id).await?,
         AccessChange::RotateKeys => judging::rotate_keys(edit).await?,
-        AccessChange::AddIssuer { name, url, audience, claims, roles, is_for_login, scopes } => {
-            let count = claims.len();
-            let claims: BTreeMap<_, _> = claims.into_iter().collect();
-            if claims.len() < count {
-                let text =
-                    "one pattern for each claim is allowed: add another issuer for the other";
-                return Err(EditError::Refused(text.to_owned()));
-            }
-            let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes };
-            issuers::add(edit, &name, &issuer).await?;
+        AccessChange::AddIssuer {
+            name,
+            url,
+            audience,
+            claims,
+            roles,
+            is_for_login,
+            scopes,
+            auth_params,
+        } => {
+            let claims = unique(
+                claims,
+                "one pattern for each claim is allowed: add another issuer for the other",
+            )?;
+            let auth_params = unique(auth_params, "an authorization parameter is set twice")?;
+            let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params };
+            warnings = issuers::add(edit, &name, &issuer).await?;
             warnings
                 .extend(issuer.roles.iter().filter_map(|it| mistyped::given_role(&app.node, it)));
         }
@@ -314,6 +324,16 @@ async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value,
         done.insert("warnings".to_owned(), json!(warnings));
     }
     Ok(done)
+}
+
+/// Collects pairs into a map, or fails with `message` if a name occurs twice.
+fn unique(
+    pairs: Vec<(String, String)>,
+    message: &str,
+) -> Result<BTreeMap<String, String>, EditError> {
+    let count = pairs.len();
+    let map: BTreeMap<_, _> = pairs.into_iter().collect();
+    if map.len() == count { Ok(map) } else { Err(EditError::Refused(message.to_owned())) }
 }
 
 /// Grants what is understood, and gives what looks mistyped in it.

@@ -3,11 +3,12 @@
 use quorate_core::kind::cell::CellWrite;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
+use tokio::time::Instant;
 
 use super::access::{ADMIN_ROLE, Edit, EditError, check_name};
 use super::edit::{refused, removed};
 use super::naming::agreed::put;
-use crate::access::issuers::{DIRECTORY, GROUPS, WebAddress};
+use crate::access::issuers::{DIRECTORY, GROUPS, RESERVED_PARAMETERS, WebAddress};
 use crate::access::records::{self, Issuer, Role, issuer_cell, role_cell};
 
 /// Entries that there may be.
@@ -24,10 +25,10 @@ fn is_scope(text: &str) -> bool {
 }
 
 fn check(issuer: &Issuer) -> Result<(), EditError> {
-    let Issuer { url, audience, claims, roles, is_for_login, scopes } = issuer;
+    let Issuer { url, audience, claims, roles, is_for_login, scopes, .. } = issuer;
     // Users of the directory have no token that is made for somebody.
     if url != DIRECTORY {
-        WebAddress::parse(url).map_err(EditError::Refused)?;
+        WebAddress::parse(url).map_err(|error| EditError::Refused(error.to_string()))?;
     } else if !audience.is_empty() {
         return refused("users of a directory have no audience");
     } else if *is_for_login {
@@ -51,9 +52,34 @@ fn check(issuer: &Issuer) -> Result<(), EditError> {
     if scopes.len() > MOST_PARTS || !scopes.iter().all(|scope| is_scope(scope)) {
         return refused(format!("up to {MOST_PARTS} scopes of plain letters are allowed"));
     }
+    check_auth_params(issuer)?;
     roles.iter().try_for_each(|role| check_name("role", role))?;
     if roles.contains(ADMIN_ROLE) {
         return refused(format!("role '{ADMIN_ROLE}' is for users of this cluster alone"));
+    }
+    Ok(())
+}
+
+fn check_auth_params(issuer: &Issuer) -> Result<(), EditError> {
+    if !issuer.auth_params.is_empty() && !issuer.is_for_login {
+        return refused("authorization parameters require --login");
+    }
+    if issuer.auth_params.len() > MOST_PARTS {
+        return refused(format!("at most {MOST_PARTS} authorization parameters are allowed"));
+    }
+    for (name, value) in &issuer.auth_params {
+        let is_name_char = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        let are_valid_lengths =
+            [name, value].iter().all(|text| (1..=LONGEST_TEXT).contains(&text.len()));
+        if !are_valid_lengths || !name.bytes().all(is_name_char) {
+            return refused(format!(
+                "invalid authorization parameter {name:?}: names consist of letters, digits, '-', '.' \
+                 and '_', and names and values are 1 to {LONGEST_TEXT} bytes long"
+            ));
+        }
+        if RESERVED_PARAMETERS.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
+            return refused(format!("authorization parameter {name:?} is reserved by Quorate"));
+        }
     }
     Ok(())
 }
@@ -75,13 +101,24 @@ pub(super) fn without(state: &State, role: &str) -> impl Iterator<Item = CellWri
     })
 }
 
-/// Takes tokens of an issuer from now on.
+/// Adds an issuer after checking it against its discovery document. Returns warnings for the operator.
 ///
 /// # Errors
 /// [`EditError`].
-pub(crate) async fn add(edit: Edit<'_>, name: &str, issuer: &Issuer) -> Result<(), EditError> {
+pub(crate) async fn add(
+    edit: Edit<'_>,
+    name: &str,
+    issuer: &Issuer,
+) -> Result<Vec<String>, EditError> {
     check_name("issuer", name)?;
     check(issuer)?;
+    let started = Instant::now();
+    let verified = edit.access.verify_issuer(issuer).await;
+    let warnings = verified.map_err(|error| {
+        EditError::Refused(format!("{error}: the URL must equal the declared issuer exactly"))
+    })?;
+    // A slow provider must not use up the time for the write.
+    let edit = Edit { deadline: edit.deadline + started.elapsed(), ..edit };
     edit.make(("issuer add", &format!("{name}: {}", issuer.url)), |state| {
         if state.cell(&issuer_cell(name)).is_some() {
             return refused(format!("issuer '{name}' already exists"));
@@ -96,7 +133,8 @@ pub(crate) async fn add(edit: Edit<'_>, name: &str, issuer: &Issuer) -> Result<(
         writes.extend(absent.map(|role| put(role, &Role::default(), None)));
         Ok((writes, ()))
     })
-    .await
+    .await?;
+    Ok(warnings)
 }
 
 /// Takes them no longer; false: there is no such issuer.

@@ -6,7 +6,6 @@
 //! each answer has to say of whom it is, or comes to an address of its issuer alone.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -17,7 +16,8 @@ use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout};
 
 use super::fetch::Discovery;
-use super::place::{self, IssuerRequest, WebAddress};
+use super::parameters::{extra_parameters, scope, wants_refresh_token};
+use super::place::{self, IssuerRequest, ProviderError, WebAddress};
 use super::{IssuerClaims, Issuers, NO_KEY};
 use crate::access::login::LoggedIn;
 use crate::access::records::{self, Issuer};
@@ -32,29 +32,11 @@ pub(super) const MOST_CHANGED: usize = 16;
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
 /// How long for a name that people read, where nothing else is missing.
 const PATIENCE_FOR_NAME: Duration = Duration::from_secs(3);
-/// How an issuer calls a code or a refresh token that does not count (RFC 6749 §5.2).
-pub(super) const WRONG_GRANT: &str = "invalid_grant";
 /// Where issuers send people back, below the address of the console. That of one issuer has its entry's name
 /// behind it.
 const RETURN: &str = "/console/login";
 /// Letters of a random text, with nearly six bits each.
 const LETTERS: usize = 43;
-
-/// What issuers want to be shown by their clients, by the URLs of the ones and the ids of the others.
-#[derive(Clone, Default)]
-pub(crate) struct ClientSecrets(BTreeMap<(String, String), String>);
-
-impl From<BTreeMap<(String, String), String>> for ClientSecrets {
-    fn from(secrets: BTreeMap<(String, String), String>) -> Self {
-        Self(secrets)
-    }
-}
-
-impl fmt::Debug for ClientSecrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ClientSecrets(..)")
-    }
-}
 
 /// Where a browser goes to log in, and what its page keeps meanwhile.
 #[derive(Debug, Serialize)]
@@ -200,7 +182,7 @@ impl Access {
         let page = self.return_address(console, name, &about);
         let endpoint = &about.authorization_endpoint;
         WebAddress::parse(endpoint)
-            .map_err(|why| NoLogin::Issuer(format!("{name} sends browsers elsewhere: {why}")))?;
+            .map_err(|why| NoLogin::Issuer(format!("{name}: authorization endpoint: {why}")))?;
         let random = || random_text(LETTERS).map_err(NoLogin::Issuer);
         let (state, nonce, verifier) = (random()?, random()?, random()?);
         let challenge = base64::url_encoded(digest(&SHA256, verifier.as_bytes()).as_ref());
@@ -215,6 +197,10 @@ impl Access {
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]));
+        for parameter in extra_parameters(&issuer, &entries) {
+            address.push('&');
+            address.push_str(&form(&[parameter]));
+        }
         let kept = LoginTicket { issuer: name.to_owned(), state, nonce, verifier };
         Ok(LoginRedirect { address, kept })
     }
@@ -249,12 +235,12 @@ impl Access {
             return Err(refused("the answer does not say of which issuer it is (iss)"));
         }
         let page = &self.return_address(console, &kept.issuer, &about);
-        let late = || NoLogin::Issuer(format!("{}: no answer within {PATIENCE:?}", kept.issuer));
+        let late = || NoLogin::Issuer(format!("{}: no response within {PATIENCE:?}", kept.issuer));
         let said = async {
             let _turn = self.issuers.changed.acquire().await.map_err(|_| NoLogin::Busy)?;
-            let failed = |why| NoLogin::Issuer(format!("{}: {why}", kept.issuer));
+            let failed = |why: ProviderError| NoLogin::Issuer(format!("{}: {why}", kept.issuer));
             let tokens = self.issuers.change(&about, &issuer, (code, page, &kept.verifier)).await;
-            if tokens.as_ref().is_err_and(|why| why.contains(WRONG_GRANT)) {
+            if tokens.as_ref().is_err_and(ProviderError::is_invalid_grant) {
                 let tag = self.passwords.tag(&guessed, code, "");
                 self.passwords.note_guess(&guessed, from, tag);
             }
@@ -280,9 +266,18 @@ impl Access {
         };
         let (said, refresh_token) =
             timeout(PATIENCE, said).await.unwrap_or_else(|_| Err(late()))?;
+        said.check_groups(&entries).map_err(refused)?;
         let said = said.in_brief(&entries, &issuer.audience);
         // Nothing is kept of who may not come in.
         let session = said.session(&self.node.store().freeze(), u64::MAX).map_err(refused)?;
+        if refresh_token.is_empty() && wants_refresh_token(&entries) {
+            tracing::warn!(
+                issuer = kept.issuer,
+                user = &*session.user,
+                "OIDC provider returned no refresh token; this login stays valid until token_ttl even \
+                 if the user is removed at the provider"
+            );
+        }
         Ok(IssuerLogin { name: session.user.into(), said, refresh_token })
     }
 
@@ -330,36 +325,19 @@ impl Access {
     }
 }
 
-/// What is asked for: who it is, and groups where an entry looks at them.
-fn scope(about: &Discovery, entries: &[Issuer]) -> String {
-    let has_groups = entries.iter().any(|it| it.claims.contains_key(super::GROUPS));
-    let knows = |scope: &&str| {
-        let all = &about.scopes_supported;
-        all.iter().any(|it| it == scope) || all.is_empty() && *scope != super::GROUPS
-    };
-    let more = ["profile", "email"].into_iter().chain(has_groups.then_some(super::GROUPS));
-    let mut scopes: Vec<&str> = std::iter::once("openid").chain(more.filter(knows)).collect();
-    for wanted in entries.iter().flat_map(|it| &it.scopes) {
-        if !scopes.contains(&&**wanted) {
-            scopes.push(wanted);
-        }
-    }
-    scopes.join(" ")
-}
-
 fn form(pairs: &[(&str, &str)]) -> String {
     let pair = |(name, value): &(&str, &str)| format!("{name}={}", pairs::encoded(value));
     pairs.iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
 impl Issuers {
-    /// Changes a code for tokens.
+    /// Exchanges an authorization code for tokens.
     async fn change(
         &self,
         about: &Discovery,
         issuer: &Issuer,
         (code, page, verifier): (&str, &str, &str),
-    ) -> Result<IssuedTokens, String> {
+    ) -> Result<IssuedTokens, ProviderError> {
         let sent = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -369,38 +347,43 @@ impl Issuers {
         self.tokens(about, issuer, sent).await
     }
 
-    /// Gets tokens for what is sent, as the client that the issuer knows.
+    /// Sends a token request, authenticated with the client secret if one is configured.
     pub(super) async fn tokens(
         &self,
         about: &Discovery,
         issuer: &Issuer,
-        mut sent: Vec<(&str, &str)>,
-    ) -> Result<IssuedTokens, String> {
+        grant: Vec<(&str, &str)>,
+    ) -> Result<IssuedTokens, ProviderError> {
         let client = &*issuer.audience;
-        let mut authorization = String::new();
+        let secret = self.files.client_secret(&issuer.url, client);
+        let (mut sent, mut authorization) = (grant, None);
         let ways = &about.token_endpoint_auth_methods_supported;
-        match self.secrets.0.get(&(issuer.url.clone(), client.to_owned())) {
+        match secret.as_deref() {
             None => sent.push(("client_id", client)),
             Some(secret)
                 if ways.is_empty() || ways.iter().any(|it| it == "client_secret_basic") =>
             {
                 let both = format!("{}:{}", pairs::encoded(client), pairs::encoded(secret));
-                authorization = format!("Basic {}", base64::encoded(both.as_bytes()));
+                authorization = Some(format!("Basic {}", base64::encoded(both.as_bytes())));
             }
             Some(secret) => sent.extend([("client_id", client), ("client_secret", secret)]),
         }
-        let question = IssuerRequest { authorization, form: Some(form(&sent)) };
-        let place = WebAddress::parse(&about.token_endpoint)?;
-        let answer = place.ask(question, &self.authorities).await?;
-        place::read(&answer).map_err(|error| format!("{}: {error}", about.token_endpoint))
+        let request = IssuerRequest { authorization, form: Some(form(&sent)), accept: None };
+        let url = &about.token_endpoint;
+        let body = WebAddress::parse(url)?.send(&self.files.client().await?, request).await?;
+        place::read(&body).map_err(|error| ProviderError::invalid_response(url, &error))
     }
 
-    /// What else is said of who has a token.
-    pub(super) async fn ask_about(&self, about: &Discovery, token: &str) -> Result<Value, String> {
-        let question = IssuerRequest { authorization: format!("Bearer {token}"), form: None };
-        let place = WebAddress::parse(&about.userinfo_endpoint)?;
-        let answer = place.ask(question, &self.authorities).await?;
-        serde_json::from_slice(&answer)
-            .map_err(|error| format!("{}: {error}", about.userinfo_endpoint))
+    /// Fetches the claims of the user with this access token from the UserInfo endpoint.
+    pub(super) async fn ask_about(
+        &self,
+        about: &Discovery,
+        token: &str,
+    ) -> Result<Value, ProviderError> {
+        let authorization = Some(format!("Bearer {token}"));
+        let request = IssuerRequest { authorization, ..IssuerRequest::default() };
+        let url = &about.userinfo_endpoint;
+        let body = WebAddress::parse(url)?.send(&self.files.client().await?, request).await?;
+        serde_json::from_slice(&body).map_err(|error| ProviderError::invalid_response(url, &error))
     }
 }

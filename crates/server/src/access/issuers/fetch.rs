@@ -1,32 +1,40 @@
-//! An issuer's keys and addresses, found as OpenID Connect Discovery 1.0 §4 says; keys are written as RFC 7517
-//! does. All within a time.
+//! Fetches a provider's metadata (OpenID Connect Discovery 1.0 §4) and signing keys (RFC 7517).
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
-use rustls::pki_types::CertificateDer;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::place::{self, IssuerRequest, WebAddress};
+use super::files::IssuerFiles;
+use super::place::{self, ACCEPT_JWKS, IssuerRequest, ProviderError, WebAddress};
 
-/// For both answers together.
-const PATIENCE: Duration = Duration::from_secs(10);
-const MOST_KEYS: usize = 100;
+const MAX_KEYS: usize = 100;
 
-/// A public key, and the one algorithm that it is for.
+/// A public key and the one algorithm that it may be used with.
 #[derive(Debug)]
 pub(super) struct PublicKey {
+    /// `kid`, which is optional (RFC 7517 §4.5).
+    pub(super) id: Option<String>,
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
 }
 
-/// By their ids.
-pub(super) type Keys = HashMap<String, Arc<PublicKey>>;
+pub(super) type Keys = Vec<Arc<PublicKey>>;
+
+/// The reason a JWK Set is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeySetError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the key set has more than {MAX_KEYS} keys")]
+    TooManyKeys,
+    #[error("the key set has no RS256 or ES256 signing key")]
+    NoUsableKey,
+}
 
 /// What an issuer says of itself. Those of jobs have nowhere to log in.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
@@ -66,46 +74,50 @@ struct KeySet {
     keys: Vec<Value>,
 }
 
-/// Fetches the keys of an issuer, and what it says of itself.
-///
-/// # Errors
-/// What is wrong, for an operator.
+/// Fetches the signing keys and the metadata of `issuer`. `limit` applies to both requests together.
 pub(super) async fn all(
     issuer: &str,
-    authorities: &[CertificateDer<'static>],
-) -> Result<(Keys, Discovery), String> {
-    let get =
-        async |url: &str| WebAddress::parse(url)?.ask(IssuerRequest::default(), authorities).await;
+    files: &IssuerFiles,
+    limit: Duration,
+) -> Result<(Keys, Discovery), ProviderError> {
     let both = async {
+        let client = files.client().await?;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let body = WebAddress::parse(&url)?.send(&client, IssuerRequest::default()).await?;
         let about: Discovery =
-            place::read(&get(&url).await?).map_err(|error| format!("{url}: {error}"))?;
+            place::read(&body).map_err(|error| ProviderError::invalid_response(&url, &error))?;
+        if about.issuer.is_empty() {
+            return Err(ProviderError::invalid_response(&url, &"the issuer field is missing"));
+        }
         if about.issuer != issuer {
-            return Err(format!("{url} is of the issuer {:?}", about.issuer));
+            let configured = issuer.to_owned();
+            return Err(ProviderError::IssuerMismatch { configured, declared: about.issuer });
         }
         if !about.is_as_safe_as(issuer) {
-            return Err(format!("{url} names addresses without TLS"));
+            return Err(ProviderError::invalid_response(&url, &"an endpoint does not use TLS"));
         }
-        let read = get(&about.jwks_uri).await?;
-        let keys = read_keys(&read).map_err(|error| format!("{}: {error}", about.jwks_uri))?;
+        let request = IssuerRequest { accept: Some(ACCEPT_JWKS), ..IssuerRequest::default() };
+        let body = WebAddress::parse(&about.jwks_uri)?.send(&client, request).await?;
+        let keys = read_keys(&body)
+            .map_err(|error| ProviderError::invalid_response(&about.jwks_uri, &error))?;
         Ok((keys, about))
     };
-    timeout(PATIENCE, both).await.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")))
+    timeout(limit, both).await.unwrap_or(Err(ProviderError::Timeout(limit)))
 }
 
-/// Those that sign by an algorithm that is taken.
-pub(super) fn read_keys(text: &[u8]) -> Result<Keys, String> {
-    let KeySet { keys } = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-    if keys.len() > MOST_KEYS {
-        return Err(format!("more than {MOST_KEYS} keys"));
+/// Parses a JWK Set and returns its RS256 and ES256 signing keys.
+pub(super) fn read_keys(text: &[u8]) -> Result<Keys, KeySetError> {
+    let KeySet { keys } = serde_json::from_slice(text)?;
+    if keys.len() > MAX_KEYS {
+        return Err(KeySetError::TooManyKeys);
     }
-    // One of a kind that is not known here does not spoil the others.
+    // RFC 7517 §5: keys of an unsupported type are ignored.
     let keys = keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
     let keys: Keys = keys.filter_map(usable).collect();
-    if keys.is_empty() { Err("no key for RS256 or ES256".to_owned()) } else { Ok(keys) }
+    if keys.is_empty() { Err(KeySetError::NoUsableKey) } else { Ok(keys) }
 }
 
-fn usable(key: Jwk) -> Option<(String, Arc<PublicKey>)> {
+fn usable(key: Jwk) -> Option<Arc<PublicKey>> {
     let algorithm = if matches!(key.algorithm, AlgorithmParameters::RSA(_)) {
         Algorithm::RS256
     } else if let AlgorithmParameters::EllipticCurve(of) = &key.algorithm
@@ -119,5 +131,5 @@ fn usable(key: Jwk) -> Option<(String, Arc<PublicKey>)> {
     let is_for_it = common.key_algorithm.is_none_or(|it| it == algorithm.into())
         && common.public_key_use.as_ref().is_none_or(|it| *it == PublicKeyUse::Signature);
     let read = DecodingKey::from_jwk(&key).ok().filter(|_| is_for_it)?;
-    Some((key.common.key_id?, Arc::new(PublicKey { algorithm, key: read })))
+    Some(Arc::new(PublicKey { id: key.common.key_id, algorithm, key: read }))
 }

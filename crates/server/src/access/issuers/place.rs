@@ -1,48 +1,78 @@
-//! Where an issuer is reached: over TLS, or on this machine. Small answers of one status; no redirects.
+//! HTTP requests to OIDC providers. Responses are limited in size, and redirects are not followed.
 
-use std::net::{IpAddr, SocketAddr};
-use std::pin::pin;
-use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST};
-use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::{CertificateDer, ServerName};
+use hyper::{Method, StatusCode, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
-use tokio_rustls::TlsConnector;
 
-use crate::tls::files::trust;
+use crate::http_client::{HttpClient, HttpError, HttpRequest, Url, is_loopback};
 
-const LONGEST_ANSWER: usize = 256 << 10;
-/// Of the reason that is given for a refusal, in characters.
-const LONGEST_REASON: usize = 200;
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
+/// Maximum length of a provider's error description in a message, in characters.
+const MAX_REASON_CHARS: usize = 200;
+/// Upper bound for one request. Callers set shorter deadlines for a whole exchange.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Where something is on the web: over TLS, or on this machine.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct WebAddress {
-    is_secure: bool,
-    host: String,
-    port: u16,
-    path: String,
+/// `Accept` header for a JWK Set. kube-apiserver responds 406 unless the first type is accepted.
+pub(super) const ACCEPT_JWKS: &str = "application/jwk-set+json, application/json";
+
+/// The error code with which Entra ID refuses to redeem a single-page application's code for a server.
+const ENTRA_SPA_ERROR: &str = "AADSTS9002327";
+
+/// The reason a request to an OIDC provider failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProviderError {
+    #[error("invalid URL {0:?}: use https://HOST/PATH; http:// is allowed only for loopback hosts")]
+    InvalidUrl(String),
+    #[error("{url}: {error}")]
+    Request { url: String, error: HttpError },
+    /// `code` is the OAuth error code (RFC 6749 §5.2), or empty.
+    #[error("{url} returned {status}{reason}")]
+    Status { url: String, status: StatusCode, code: String, reason: String },
+    #[error("{url}: {reason}")]
+    InvalidResponse { url: String, reason: String },
+    #[error("the discovery document of {configured:?} declares the issuer {declared:?}")]
+    IssuerMismatch { configured: String, declared: String },
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
+    #[error(transparent)]
+    Client(#[from] HttpError),
+    /// An earlier request failed, and the provider is not contacted again yet.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    InvalidToken(&'static str),
 }
 
-/// What an issuer is asked beside the address.
-#[derive(Debug, Default)]
+impl ProviderError {
+    pub(super) fn invalid_response(url: &str, reason: &impl ToString) -> Self {
+        Self::InvalidResponse { url: url.to_owned(), reason: reason.to_string() }
+    }
+
+    /// Returns true if the provider rejected an authorization code or a refresh token.
+    pub(super) fn is_invalid_grant(&self) -> bool {
+        matches!(self, Self::Status { code, .. } if code == "invalid_grant")
+    }
+}
+
+/// The URL of a provider's endpoint: `https://`, or `http://` on a loopback host.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct WebAddress(Url);
+
+/// The variable parts of a request. The default is an unauthenticated `GET` for JSON.
+#[derive(Default)]
 pub(super) struct IssuerRequest {
-    /// `Authorization`; empty: none.
-    pub(super) authorization: String,
-    /// Sent as a form; `None`: it is a `GET`.
+    pub(super) accept: Option<&'static str>,
+    pub(super) authorization: Option<String>,
+    /// Form body. If it is set, the request is a `POST`.
     pub(super) form: Option<String>,
 }
 
-/// Why an issuer refuses (RFC 6749 §5.2).
-#[derive(Deserialize)]
+/// An OAuth error response (RFC 6749 §5.2).
+#[derive(Default, Deserialize)]
 struct IssuerError {
     error: String,
     #[serde(default)]
@@ -50,112 +80,80 @@ struct IssuerError {
 }
 
 impl WebAddress {
-    /// Reads a URL.
+    /// Parses a URL.
     ///
     /// # Errors
-    /// A text that says what is allowed.
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
-        let refused =
-            || format!("{url:?}: write https://HOST/PATH, or http:// for this machine alone");
-        let uri: Uri = url.parse().map_err(|_| refused())?;
-        let authority =
-            uri.authority().filter(|it| !it.as_str().contains('@')).ok_or_else(refused)?;
-        let host = authority.host().trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let (is_secure, port) = match uri.scheme_str() {
-            Some("https") => (true, 443),
-            Some("http") if is_here => (false, 80),
-            _ => return Err(refused()),
-        };
-        let port = authority.port_u16().unwrap_or(port);
-        let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        Ok(Self { is_secure, host: host.to_owned(), port, path })
+    /// [`ProviderError::InvalidUrl`] if it is malformed, contains credentials, or would send plain
+    /// HTTP to another host.
+    pub(crate) fn parse(text: &str) -> Result<Self, ProviderError> {
+        // `Url` repairs whitespace and missing slashes, but an issuer must match `iss` exactly.
+        let is_strict = text.parse::<Uri>().is_ok_and(|uri| {
+            uri.scheme().is_some() && uri.authority().is_some_and(|it| !it.as_str().contains('@'))
+        });
+        let is_safe =
+            |url: &Url| url.scheme() == "https" || url.scheme() == "http" && is_loopback(url);
+        let url = Url::parse(text).ok().filter(|url| is_strict && is_safe(url));
+        url.map(Self).ok_or_else(|| ProviderError::InvalidUrl(text.to_owned()))
     }
 
-    /// Whether it is reached over TLS.
-    pub(super) const fn is_secure(&self) -> bool {
-        self.is_secure
+    /// Returns true if the endpoint uses TLS.
+    pub(super) fn is_secure(&self) -> bool {
+        self.0.scheme() == "https"
     }
 
-    /// Asks for what is there.
-    ///
-    /// # Errors
-    /// What is wrong, for an operator.
-    pub(super) async fn ask(
+    /// Sends a request and returns the body of a 200 response.
+    pub(super) async fn send(
         &self,
-        question: IssuerRequest,
-        authorities: &[CertificateDer<'static>],
-    ) -> Result<Bytes, String> {
-        let Self { is_secure, host, port, .. } = self;
-        let failed = |error: std::io::Error| format!("{host}:{port}: {error}");
-        let found = lookup_host((&**host, *port)).await.map_err(failed)?;
-        // Whatever this machine is called, nothing goes over a network in the clear.
-        let found = found.filter(|at| *is_secure || at.ip().is_loopback());
-        let found: Vec<SocketAddr> = found.collect();
-        let stream = TcpStream::connect(&*found).await.map_err(failed)?;
-        let answer = if *is_secure {
-            let name = ServerName::try_from(host.clone()).map_err(|error| error.to_string())?;
-            let connector = TlsConnector::from(Arc::new(trust(authorities)?));
-            let stream = connector.connect(name, stream).await.map_err(failed)?;
-            self.answer(question, stream).await
+        client: &HttpClient,
+        request: IssuerRequest,
+    ) -> Result<Bytes, ProviderError> {
+        let IssuerRequest { accept, authorization, form } = request;
+        // Requests are minutes apart, and a token request that fails on a stale connection is lost.
+        let mut headers =
+            vec![("accept", accept.unwrap_or("application/json")), ("connection", "close")];
+        headers.extend(authorization.as_deref().map(|value| ("authorization", value)));
+        let method = if form.is_some() {
+            headers.push(("content-type", "application/x-www-form-urlencoded"));
+            Method::POST
         } else {
-            self.answer(question, stream).await
+            Method::GET
         };
-        answer.map_err(|why| format!("{host}:{port}{}: {why}", self.path))
-    }
-
-    fn request(&self, question: IssuerRequest) -> Result<Request<Full<Bytes>>, String> {
-        let IssuerRequest { authorization, form } = question;
-        let host =
-            if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        let mut request = Request::builder()
-            .method(if form.is_some() { Method::POST } else { Method::GET })
-            .uri(&*self.path)
-            .header(HOST, format!("{host}:{}", self.port))
-            .header(ACCEPT, "application/json")
-            .header(CONNECTION, "close");
-        if !authorization.is_empty() {
-            request = request.header(AUTHORIZATION, authorization);
+        let (url, body) = (self.0.clone(), form.unwrap_or_default().into());
+        let request = HttpRequest { method, url, headers, body, timeout: REQUEST_TIMEOUT };
+        let failed = |error| ProviderError::Request { url: self.0.to_string(), error };
+        let response = client.send(request).await.map_err(failed)?;
+        let status = response.status();
+        let body = response.body(MAX_RESPONSE_BYTES).await;
+        if status == StatusCode::OK {
+            return body.map_err(failed);
         }
-        if form.is_some() {
-            request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        }
-        let body = form.unwrap_or_default().into();
-        request.body(body).map_err(|error| error.to_string())
-    }
-
-    async fn answer(
-        &self,
-        question: IssuerRequest,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-    ) -> Result<Bytes, String> {
-        let text = |error: hyper::Error| error.to_string();
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = shaken.map_err(text)?;
-        let request = self.request(question)?;
-        let answered = async {
-            let response = sender.send_request(request).await.map_err(text)?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), LONGEST_ANSWER).collect().await;
-            if status != StatusCode::OK {
-                let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
-                return Err(format!("it answers {status}{}", reason(&body)));
-            }
-            Ok(body.map_err(|error| error.to_string())?.to_bytes())
-        };
-        // The connection is driven until the answer is there; it may end before that is looked at.
-        let mut answered = pin!(answered);
-        tokio::select! {
-            answer = &mut answered => answer,
-            ended = connection => match ended {
-                Ok(()) => answered.await,
-                Err(error) => Err(text(error)),
-            },
-        }
+        let error: IssuerError = read(&body.unwrap_or_default()).unwrap_or_default();
+        let (url, reason) = (self.0.to_string(), error.reason());
+        Err(ProviderError::Status { url, status, code: error.error, reason })
     }
 }
 
-/// Reads what an issuer answers. Some write `null` for what they do not say.
+impl IssuerError {
+    /// Formats the error as one short line that starts with a colon, or as nothing if it is empty.
+    fn reason(&self) -> String {
+        let Self { error, error_description } = self;
+        if error.is_empty() {
+            return String::new();
+        }
+        let full = format!(": {error} {error_description}");
+        let short: String =
+            full.chars().filter(|c| !c.is_control()).take(MAX_REASON_CHARS).collect();
+        let hint = if error_description.contains(ENTRA_SPA_ERROR) {
+            " (in Entra ID, register the redirect URIs under the Web platform instead of \
+             Single-page application, and add a client secret to issuer_secret_file)"
+        } else {
+            ""
+        };
+        format!("{}{hint}", short.trim_end())
+    }
+}
+
+/// Parses a JSON response. Some providers send `null` instead of omitting a field.
 pub(super) fn read<T: DeserializeOwned>(answer: &[u8]) -> serde_json::Result<T> {
     let mut answer: Value = serde_json::from_slice(answer)?;
     if let Value::Object(said) = &mut answer {
@@ -164,28 +162,22 @@ pub(super) fn read<T: DeserializeOwned>(answer: &[u8]) -> serde_json::Result<T> 
     serde_json::from_value(answer)
 }
 
-/// Why something was refused, behind a colon, if the answer says it.
-fn reason(body: &[u8]) -> String {
-    let Ok(IssuerError { error, error_description }) = read(body) else {
-        return String::new();
-    };
-    let said = format!(": {error} {error_description}");
-    let shown = said.chars().filter(|letter| !letter.is_control()).take(LONGEST_REASON);
-    shown.collect::<String>().trim_end().to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn issuers_are_reached_over_tls_or_here() {
+    fn parse_requires_tls_except_on_loopback() {
         for (url, want) in [
-            ("https://a.example", Some((true, "a.example", 443, "/"))),
-            ("https://a.example:1/realms/x?y", Some((true, "a.example", 1, "/realms/x?y"))),
-            ("http://127.0.0.1:5/x", Some((false, "127.0.0.1", 5, "/x"))),
-            ("http://[::1]:5", Some((false, "::1", 5, "/"))),
-            ("http://localhost", Some((false, "localhost", 80, "/"))),
+            ("https://a.example", Some((true, "https://a.example/"))),
+            ("https://a.example:443/x", Some((true, "https://a.example/x"))),
+            ("https://a.example:1/realms/x?y", Some((true, "https://a.example:1/realms/x?y"))),
+            ("http://127.0.0.1:5/x", Some((false, "http://127.0.0.1:5/x"))),
+            ("http://[::1]:5", Some((false, "http://[::1]:5/"))),
+            ("http://localhost", Some((false, "http://localhost/"))),
+            ("https:a.example", None),
+            (" https://a.example", None),
+            ("https://user:password@a.example", None),
             ("http://a.example", None),
             ("http://169.254.169.254/latest", None),
             ("http://127.0.0.1@a.example/", None),
@@ -194,19 +186,20 @@ mod tests {
             ("", None),
         ] {
             let read = WebAddress::parse(url).ok();
-            let read = read.as_ref().map(|it| (it.is_secure, &*it.host, it.port, &*it.path));
+            let read = read.as_ref().map(|it| (it.is_secure(), it.0.as_str()));
             assert_eq!(read, want, "{url}");
         }
     }
 
     #[test]
-    fn reasons_are_short_and_one_line() {
+    fn reason_is_one_short_line() {
+        let reason = |body: &[u8]| read::<IssuerError>(body).unwrap_or_default().reason();
         let long = format!(r#"{{"error":"a\nb","error_description":"{}"}}"#, "x".repeat(999));
         for more in ["", r#","error_description":null"#] {
             let refused = format!(r#"{{"error":"invalid_grant"{more}}}"#);
             assert_eq!(reason(refused.as_bytes()), ": invalid_grant");
         }
         assert!(reason(long.as_bytes()).starts_with(": ab xxx") && reason(b"<html>").is_empty());
-        assert_eq!(reason(long.as_bytes()).chars().count(), LONGEST_REASON);
+        assert_eq!(reason(long.as_bytes()).chars().count(), MAX_REASON_CHARS);
     }
 }

@@ -10,8 +10,10 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::IssuerClaims;
-use super::browser::{IssuedTokens, IssuerLogin, NoLogin, PATIENCE, WRONG_GRANT};
+use super::browser::{IssuedTokens, IssuerLogin, NoLogin, PATIENCE};
 use super::fetch::Discovery;
+use super::groups::GROUP_OVERAGE;
+use super::place::ProviderError;
 use crate::access::records::{Issuer, Login, RefreshToken};
 use crate::access::tokens::random_id;
 use crate::access::{Access, seal};
@@ -107,16 +109,15 @@ impl Access {
         };
         let (about, tokens) = match asked {
             Ok(renewed) => renewed,
-            Err(why) if why.contains(WRONG_GRANT) => return Later::Over(why),
-            Err(why) => return Later::Silent(why),
+            Err(error) if error.is_invalid_grant() => return Later::Over(error.to_string()),
+            Err(error) => return Later::Silent(error.to_string()),
         };
-        let still = timeout(PATIENCE, self.still_says(&about, &issuer, &said, &tokens)).await;
+        let still =
+            timeout(PATIENCE, self.revocation_reason(&about, &issuer, &said, &tokens)).await;
         silences.note(&issuer.url, still.is_err());
-        match still.unwrap_or_else(|_| Err("it is silent".to_owned())) {
-            Ok(false) => {
-                return Later::Over("it does not say the same of the person any more".to_owned());
-            }
-            Ok(true) => {}
+        match still.unwrap_or(Err(ProviderError::Timeout(PATIENCE))) {
+            Ok(Some(reason)) => return Later::Over(reason.to_owned()),
+            Ok(None) => {}
             // The refresh token counts, and the next one must not be lost.
             Err(why) => tracing::debug!("an issuer says nothing more of a person: {why}"),
         }
@@ -130,41 +131,47 @@ impl Access {
         &self,
         issuer: &Issuer,
         refresh_token: &str,
-    ) -> Result<(Arc<Discovery>, IssuedTokens), String> {
+    ) -> Result<(Arc<Discovery>, IssuedTokens), ProviderError> {
         let about = self.issuers.about(&issuer.url).await.map_err(|why| match why {
-            NoLogin::Issuer(why) | NoLogin::Refused(why) => why,
-            NoLogin::Busy => "it was asked just now".to_owned(),
+            NoLogin::Issuer(why) | NoLogin::Refused(why) => ProviderError::Unavailable(why),
+            NoLogin::Busy => ProviderError::Unavailable("discovery is rate limited".to_owned()),
         })?;
         let sent = vec![("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
         let tokens = self.issuers.tokens(&about, issuer, sent).await?;
         Ok((about, tokens))
     }
 
-    /// Whether an issuer says of a person what it said at the login.
-    async fn still_says(
+    /// Compares a user's current claims with those from the login. Returns the reason to end the login,
+    /// if there is one.
+    async fn revocation_reason(
         &self,
         about: &Discovery,
         issuer: &Issuer,
         said: &IssuerClaims,
         tokens: &IssuedTokens,
-    ) -> Result<bool, String> {
+    ) -> Result<Option<&'static str>, ProviderError> {
+        const CHANGED: &str = "the user's claims have changed since the login";
         // Some give no other ID token.
         let mut now = if tokens.id_token.is_empty() {
             IssuerClaims(json!({"sub": said.subject()}))
         } else {
-            self.read_id_token(&tokens.id_token, issuer).await?
+            self.read_id_token(&tokens.id_token, issuer)
+                .await
+                .map_err(ProviderError::InvalidToken)?
         };
         if now.subject() != said.subject() {
-            return Ok(false);
+            return Ok(Some(CHANGED));
         }
         if !said.is_answered_by(&now) {
             if !about.userinfo_endpoint.is_empty() {
-                now.learn(self.issuers.ask_about(about, &tokens.access_token).await?)?;
+                let more = self.issuers.ask_about(about, &tokens.access_token).await?;
+                now.learn(more).map_err(ProviderError::InvalidToken)?;
             } else if tokens.id_token.is_empty() {
-                return Ok(true);
+                return Ok(None);
             }
         }
-        Ok(said.still_holds(&now))
+        let reason = if now.has_group_overage() { GROUP_OVERAGE } else { CHANGED };
+        Ok((!said.still_holds(&now)).then_some(reason))
     }
 }
 

@@ -80,7 +80,19 @@ impl IssuerClaims {
             let pattern = normalize(pattern);
             return has(&self.0, GROUP_DNS, |dn| covers(&pattern, dn));
         }
-        has(&self.0, claim, |value| covers(pattern, value))
+        has(&self.0, claim, |value| self.value_matches(claim, pattern, value))
+    }
+
+    /// Returns true if `value`, one value of `claim`, matches `pattern`.
+    ///
+    /// Keycloak sends groups as paths by default, so for its tokens the pattern `shop` also matches the
+    /// top-level group `/shop`. It never matches a subgroup such as `/eu/shop`, whose name is not unique.
+    /// At other providers `/shop` may be a different group than `shop`.
+    pub(super) fn value_matches(&self, claim: &str, pattern: &str, value: &str) -> bool {
+        let is_keycloak_group = || claim == GROUPS && self.text("iss").contains("/realms/");
+        let top_level = value.strip_prefix('/').filter(|name| !name.contains('/'));
+        covers(pattern, value)
+            || top_level.is_some_and(|name| is_keycloak_group() && covers(pattern, name))
     }
 
     /// Who has it, as the entries are now.
@@ -186,7 +198,7 @@ impl IssuerClaims {
         for (claim, want) in entries.iter().flat_map(|it| &it.claims) {
             let first = Cell::new(None);
             let is_found = has(&self.0, claim, |it| {
-                covers(want, it) && {
+                self.value_matches(claim, want, it) && {
                     first.set(Some(it.to_owned()));
                     true
                 }

@@ -1,7 +1,7 @@
 //! What is kept of issuers' keys, and what their tokens grant. The tokens themselves are tried in
 //! `tests/cluster/issuers.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use crate::text::pattern::covers;
 const URL: &str = "https://issuer.example";
 
 fn issuers() -> Issuers {
-    Issuers::new(Vec::new(), ClientSecrets::default(), Counter::default())
+    Issuers::new(Arc::default(), Counter::default())
 }
 
 /// Of RFC 7517 A.1, under these names, and one that is for nothing here.
@@ -34,7 +34,10 @@ fn keys(names: &[&str]) -> Keys {
 fn keys_are_fetched_once_a_minute_and_kept_for_a_day() {
     let issuers = issuers();
     let begun = Instant::now();
-    let knows = |id, after| issuers.key(URL, id, begun + after).is_some();
+    let knows = |id: &str, after| {
+        let header = Header { kid: Some(id.to_owned()), ..Header::new(Algorithm::ES256) };
+        !issuers.candidate_keys(URL, &header, begun + after).is_empty()
+    };
     let want = |after| issuers.held.lock().entry(URL.into()).or_default().want(begun + after);
     let take = |keys, after| {
         issuers.held.lock().get_mut(URL).unwrap().take(keys, begun + after);
@@ -119,6 +122,7 @@ fn roles_are_those_of_all_entries_that_fit() {
         roles: [role.to_owned()].into(),
         is_for_login: false,
         scopes: BTreeSet::new(),
+        auth_params: BTreeMap::new(),
     };
     let entries = [
         ("a", entry("https://other.example", "q", ("sub", "*"), "of-another")),
@@ -153,6 +157,7 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
         roles: ["reader".to_owned()].into(),
         is_for_login: true,
         scopes: BTreeSet::new(),
+        auth_params: BTreeMap::new(),
     };
     let entries = [entry(&[("groups", "ops-*")]), entry(&[("groups", "dev"), ("sub", "*")])];
     let mut said =
@@ -215,6 +220,7 @@ fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
         roles: BTreeSet::new(),
         is_for_login: true,
         scopes: BTreeSet::new(),
+        auth_params: BTreeMap::new(),
     };
     let told = json!({"iss": URL, "sub": "7", "groups": ["all", "ops-a"], "name": "ada"});
     let said = IssuerClaims(told).in_brief(&[entry], "q");
@@ -231,4 +237,33 @@ fn what_was_said_at_a_login_is_looked_for_in_what_is_said_later() {
     assert!(said.person() == again.person() && said.credential() != again.credential());
     let other = IssuerClaims(json!({"iss": URL, "aud": "q", "sub": "8"}));
     assert_ne!(said.person(), other.person());
+}
+
+/// Nodes of release 0.2.0 read the same records during a rolling upgrade.
+#[test]
+fn issuer_record_is_compatible_with_previous_release() {
+    let stored = r#"{"url":"https://a","audience":"q","claims":{"sub":"*"},"roles":["r"],"isForLogin":true,"scopes":["s"]}"#;
+    let mut issuer: Issuer = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&issuer).unwrap(), stored);
+    // The previous release ignores unknown fields, so a new field may only be added to these.
+    issuer.auth_params.insert("prompt".to_owned(), "consent".to_owned());
+    let extended = stored.replace(r#"["s"]"#, r#"["s"],"authParams":{"prompt":"consent"}"#);
+    assert_eq!(serde_json::to_string(&issuer).unwrap(), extended);
+}
+
+#[test]
+fn token_without_key_id_is_not_tried_against_many_keys() {
+    let (issuers, now) = (issuers(), Instant::now());
+    let entry = json!({"url": URL, "audience": "q", "claims": {}, "roles": []});
+    let entries = [serde_json::from_value(entry).unwrap()];
+    let parts =
+        [json!({"alg": "ES256"}).to_string(), json!({"iss": URL}).to_string(), "x".repeat(64)];
+    let token = parts.map(|part| crate::text::base64::url_encoded(part.as_bytes())).join(".");
+    for (count, expected) in
+        [(MAX_CANDIDATE_KEYS, NO_KEY), (MAX_CANDIDATE_KEYS + 1, "too many keys")]
+    {
+        issuers.held.lock().entry(URL.into()).or_default().take(Ok(keys(&vec!["a"; count])), now);
+        let error = issuers.read(&token, &entries, now).unwrap_err();
+        assert!(error.contains(expected), "{count}: {error}");
+    }
 }

@@ -1,0 +1,81 @@
+//! The scopes and extra parameters of an authorization request.
+
+use std::collections::BTreeMap;
+
+use super::GROUPS;
+use super::fetch::Discovery;
+use crate::access::records::Issuer;
+
+/// The scope that requests a refresh token (OpenID Connect Core 1.0 §11).
+pub(super) const OFFLINE_ACCESS: &str = "offline_access";
+
+/// The one extra parameter that is merged with Quorate's own value. Its scopes are always requested.
+const SCOPE: &str = "scope";
+
+/// Parameters that an operator cannot set, because the security or the format of the flow depends on
+/// them.
+pub(crate) const RESERVED_PARAMETERS: [&str; 11] = [
+    "client_id",
+    "client_secret",
+    "code_challenge",
+    "code_challenge_method",
+    "nonce",
+    "redirect_uri",
+    "request",
+    "request_uri",
+    "response_mode",
+    "response_type",
+    "state",
+];
+
+impl Discovery {
+    /// Returns true if the provider lists its scopes and `scope` is not among them.
+    pub(super) fn omits_scope(&self, scope: &str) -> bool {
+        !self.scopes_supported.is_empty() && self.scopes_supported.iter().all(|it| it != scope)
+    }
+}
+
+/// Returns the `scope` parameter for a login that `entries` apply to.
+pub(super) fn scope(about: &Discovery, entries: &[Issuer]) -> String {
+    let needs_groups = entries.iter().any(|entry| entry.claims.contains_key(GROUPS));
+    // `groups` is not a standard scope, so it is requested only from providers that list it.
+    let groups = Some(GROUPS).filter(|_| needs_groups && !about.scopes_supported.is_empty());
+    let defaults = ["profile", "email"].into_iter().chain(groups);
+    let defaults = defaults.filter(|scope| !about.omits_scope(scope));
+    // Google rejects the whole request if it contains `offline_access`.
+    let configured = entries.iter().flat_map(|entry| &entry.scopes).map(String::as_str);
+    let configured =
+        configured.filter(|scope| *scope != OFFLINE_ACCESS || !about.omits_scope(scope));
+    let forced = entries.iter().filter_map(|entry| entry.auth_params.get(SCOPE));
+    let forced = forced.flat_map(|scopes| scopes.split_whitespace());
+    let mut scopes = vec!["openid"];
+    for scope in defaults.chain(configured).chain(forced) {
+        if !scopes.contains(&scope) {
+            scopes.push(scope);
+        }
+    }
+    scopes.join(" ")
+}
+
+/// Returns the extra parameters of all `entries`. If they conflict, the `selected` entry wins.
+pub(super) fn extra_parameters<'a>(
+    selected: &'a Issuer,
+    entries: &'a [Issuer],
+) -> BTreeMap<&'a str, &'a str> {
+    let all = entries.iter().chain([selected]).flat_map(|entry| &entry.auth_params);
+    let all = all.map(|(name, value)| (name.as_str(), value.as_str()));
+    all.filter(|(name, _)| *name != SCOPE).collect()
+}
+
+/// Returns true if the entry asks for a refresh token through an extra parameter.
+pub(super) fn has_offline_parameter(entry: &Issuer) -> bool {
+    entry.auth_params.get("access_type").is_some_and(|value| value == "offline")
+        || entry.auth_params.get(SCOPE).is_some_and(|value| value.contains(OFFLINE_ACCESS))
+}
+
+/// Returns true if the operator asked for a refresh token in one of `entries`.
+pub(super) fn wants_refresh_token(entries: &[Issuer]) -> bool {
+    entries
+        .iter()
+        .any(|entry| entry.scopes.contains(OFFLINE_ACCESS) || has_offline_parameter(entry))
+}

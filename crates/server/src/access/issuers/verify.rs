@@ -1,0 +1,60 @@
+//! Checks a new issuer against its provider, so that mistakes show in `issuer add` and not at the first
+//! login.
+
+use std::time::Duration;
+
+use super::parameters::{OFFLINE_ACCESS, has_offline_parameter};
+use super::place::ProviderError;
+use super::{DIRECTORY, fetch};
+use crate::access::Access;
+use crate::access::records::Issuer;
+
+/// Short enough that the write still fits into the CLI's request timeout.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Access {
+    /// Runs discovery for a new issuer and returns warnings. An unreachable provider causes only a
+    /// warning, because it may be deployed later than Quorate.
+    ///
+    /// # Errors
+    /// [`ProviderError::IssuerMismatch`]: no token could ever match this issuer.
+    pub(crate) async fn verify_issuer(
+        &self,
+        issuer: &Issuer,
+    ) -> Result<Vec<String>, ProviderError> {
+        if issuer.url == DIRECTORY {
+            return Ok(Vec::new());
+        }
+        let about = match fetch::all(&issuer.url, &self.issuers.files, VERIFY_TIMEOUT).await {
+            Ok((_, about)) => about,
+            Err(error @ ProviderError::IssuerMismatch { .. }) => return Err(error),
+            Err(error) => {
+                return Ok(vec![format!(
+                    "the issuer was added, but its tokens are rejected until OIDC discovery \
+                     succeeds: {error}"
+                )]);
+            }
+        };
+        let mut warnings = Vec::new();
+        let has_endpoints =
+            !about.authorization_endpoint.is_empty() && !about.token_endpoint.is_empty();
+        if issuer.is_for_login && !has_endpoints {
+            warnings.push(
+                "browser login will fail: the provider has no authorization or token endpoint"
+                    .to_owned(),
+            );
+        }
+        if issuer.scopes.contains(OFFLINE_ACCESS)
+            && about.omits_scope(OFFLINE_ACCESS)
+            && !has_offline_parameter(issuer)
+        {
+            warnings.push(
+                "the provider does not list the offline_access scope, so it is not requested; for Google, \
+                 use --auth-param access_type=offline --auth-param prompt=consent; to request it anyway, \
+                 use --auth-param scope=offline_access"
+                    .to_owned(),
+            );
+        }
+        Ok(warnings)
+    }
+}

@@ -1,21 +1,25 @@
-//! What this node would stamp an entry with: a date for people, and steady time for what expires.
+//! The timestamps of log entries: a date for display, and steady time for expiry.
 //!
-//! Steady time goes on by the monotonic clock from the latest that any member told, in an entry or in a
-//! hello, so that it passes without entries and stands still only while no member runs. The date is what
-//! most members' clocks say: one that is wrong is outvoted, and its node says so.
+//! Steady time follows the monotonic clock ([`steady`]). The date is the wall-clock time that most
+//! members agree on. A node whose wall clock is wrong is outvoted and logs an error.
+
+mod steady;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::store::Header;
 use quorate_core::time::{self, LogTime, SKEW_MS, Stamp, SteadyTime, WallClock};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::steady::SteadyClock;
+pub(crate) use self::steady::{Reading, StampedEntry};
 use crate::types::NodeId;
 
 /// 2025-01-01: an earlier date is that of a machine whose clock was never set.
@@ -27,10 +31,9 @@ const HEARD: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Clock {
     wall: WallClock,
-    begun: Instant,
-    /// Steady time at `begun`, in microseconds: with whole milliseconds, nodes that take over each other's
-    /// time would round it up again and again.
-    steady_then_us: AtomicU64,
+    steady: Mutex<SteadyClock>,
+    /// Notified when steady time is set back.
+    set_back: Notify,
     /// Whether the state keeps steady time apart from the date.
     is_apart: AtomicBool,
     dates: Mutex<Dates>,
@@ -51,31 +54,52 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl Clock {
-    /// Goes on from where a state ends.
+    /// Resumes at the timestamps of a stored state.
     pub(crate) fn new(wall: WallClock, state: &Header) -> Self {
-        let begun = Instant::now();
-        let dates = Dates { last: (state.time, begun), others: BTreeMap::new(), is_wrong: false };
-        let clock = Self {
+        let last = (state.time, Instant::now());
+        Self {
             wall,
-            begun,
-            steady_then_us: AtomicU64::new(0),
-            is_apart: AtomicBool::new(false),
-            dates: Mutex::new(dates),
-        };
-        clock.applied(state);
-        clock
+            steady: Mutex::new(SteadyClock::new(state)),
+            set_back: Notify::new(),
+            is_apart: AtomicBool::new(state.cluster.feature_level >= time::LEVEL),
+            dates: Mutex::new(Dates { last, others: BTreeMap::new(), is_wrong: false }),
+        }
     }
 
-    /// Told what the state says after entries were applied.
-    pub(crate) fn applied(&self, state: &Header) {
-        self.hear_steady(state.steady.0.saturating_mul(1000));
+    /// Follows applied entries, of which `stamped` is the last one with a timestamp.
+    pub(crate) fn applied(&self, state: &Header, stamped: Option<StampedEntry>) {
+        if self.steady.lock().applied(state, stamped) {
+            self.set_back.notify_one();
+        }
+        self.note_date(state);
+    }
+
+    /// Follows an installed snapshot.
+    pub(crate) fn installed(&self, state: &Header) {
+        if self.steady.lock().installed(state) {
+            self.set_back.notify_one();
+        }
+        self.note_date(state);
+    }
+
+    fn note_date(&self, state: &Header) {
         self.is_apart.store(state.cluster.feature_level >= time::LEVEL, Ordering::Relaxed);
         self.dates.lock().last = (state.time, Instant::now());
     }
 
-    /// Told what another member's clocks say.
-    pub(crate) fn heard(&self, member: NodeId, date_ms: u64, steady_us: u64) {
-        self.hear_steady(steady_us);
+    /// Resolves after steady time was set back to the timestamp of an entry. The entry may be old,
+    /// and only the peers know how much time has passed since.
+    pub(crate) async fn was_set_back(&self) {
+        self.set_back.notified().await;
+    }
+
+    /// Records a peer's steady time.
+    pub(crate) fn observe_steady(&self, member: NodeId, reading: Reading) {
+        self.steady.lock().observe(member, reading);
+    }
+
+    /// Records a peer's wall clock, and logs when this node's wall clock is outvoted.
+    pub(crate) fn observe_date(&self, member: NodeId, date_ms: u64) {
         let now = Instant::now();
         let own = self.wall.read();
         let mut dates = self.dates.lock();
@@ -98,23 +122,14 @@ impl Clock {
         }
     }
 
-    fn hear_steady(&self, now_us: u64) {
-        self.steady_then_us.fetch_max(now_us.saturating_sub(self.run_us()), Ordering::Relaxed);
-    }
-
-    fn run_us(&self) -> u64 {
-        u64::try_from(self.begun.elapsed().as_micros()).unwrap_or(u64::MAX)
-    }
-
-    /// What this node's clocks say: for the other members.
-    pub(crate) fn tell(&self) -> (u64, u64) {
-        let steady_us = self.steady_then_us.load(Ordering::Relaxed).saturating_add(self.run_us());
-        (self.wall.read(), steady_us)
+    /// Returns this node's wall clock and steady time, for its peers.
+    pub(crate) fn read(&self) -> (u64, Reading) {
+        (self.wall.read(), self.steady.lock().read())
     }
 
     /// Steady time.
     pub(crate) fn steady(&self) -> SteadyTime {
-        SteadyTime(self.tell().1 / 1000)
+        self.steady.lock().now()
     }
 
     /// The date.
@@ -128,12 +143,14 @@ impl Clock {
         WallClock::new(move || clock.date().0)
     }
 
-    /// For an entry that this node takes in as the leader.
-    pub(crate) fn stamp(&self) -> Stamp {
-        let (date, steady) = (self.date(), self.steady());
+    /// Returns the timestamps for an entry of the leader of `term`, or `None` until this node has
+    /// applied an entry of that term.
+    pub(crate) fn stamp(&self, term: u64) -> Option<Stamp> {
+        let steady = self.steady.lock().stamp(term)?;
+        let date = self.date();
         // Below that level it is one time, and must go on when the date is behind.
         let is_apart = self.is_apart.load(Ordering::Relaxed);
-        Stamp { date: if is_apart { date } else { date.max(LogTime(steady.0)) }, steady }
+        Some(Stamp { date: if is_apart { date } else { date.max(LogTime(steady.0)) }, steady })
     }
 }
 
@@ -163,6 +180,8 @@ fn elect(own: u64, others: impl Iterator<Item = u64> + Clone, expected: u64) -> 
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicU64;
+
     use tokio::time::advance;
 
     use super::*;
@@ -176,6 +195,7 @@ mod tests {
         let read = Arc::clone(&wall);
         let mut state = Header { time: LogTime(date), ..Header::default() };
         state.steady = SteadyTime(steady);
+        state.applied = Some((1, 0));
         state.cluster.feature_level = level;
         (wall, Clock::new(WallClock::new(move || read.load(Ordering::Relaxed)), &state))
     }
@@ -187,11 +207,19 @@ mod tests {
         for (set_to, steady) in [(DAY + HOUR, 6000), (DAY - HOUR, 6000), (DAY + 1000, 6000)] {
             wall.store(set_to, Ordering::Relaxed);
             let date = LogTime(set_to);
-            assert_eq!(clock.stamp(), Stamp { date, steady: SteadyTime(steady) }, "{set_to}");
+            assert_eq!(
+                clock.stamp(1),
+                Some(Stamp { date, steady: SteadyTime(steady) }),
+                "{set_to}"
+            );
         }
-        // The others have run for longer; an older entry changes nothing.
-        clock.heard(2, DAY, 9_000_900);
-        clock.heard(3, DAY, 8_000_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steady_time_adopts_highest_reading_without_rounding() {
+        let (_, clock) = clock(DAY, 5000, time::LEVEL);
+        clock.observe_steady(2, Reading { steady_us: 9_000_900, applied: time::Revision(0) });
+        clock.observe_steady(3, Reading { steady_us: 8_000_000, applied: time::Revision(0) });
         advance(Duration::from_micros(100)).await;
         assert_eq!(clock.steady(), SteadyTime(9001));
     }
@@ -201,7 +229,7 @@ mod tests {
         let (wall, clock) = clock(DAY, DAY, time::LEVEL - 1);
         wall.store(DAY - HOUR, Ordering::Relaxed);
         advance(Duration::from_secs(2)).await;
-        assert_eq!(clock.stamp(), Stamp::at(DAY + 2000));
+        assert_eq!(clock.stamp(1), Some(Stamp::at(DAY + 2000)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -215,16 +243,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_wrong_clock_is_outvoted_until_the_others_are_silent() {
         let (wall, clock) = clock(DAY, 0, time::LEVEL);
-        clock.heard(2, DAY + 40, 0);
-        clock.heard(3, DAY + 50, 0);
+        clock.observe_date(2, DAY + 40);
+        clock.observe_date(3, DAY + 50);
         assert_eq!(clock.date(), LogTime(DAY), "its own is good enough");
         wall.store(DAY + HOUR, Ordering::Relaxed);
         advance(Duration::from_secs(1)).await;
         assert_eq!(clock.date(), LogTime(DAY + 1040));
-        clock.heard(2, DAY + 1040, 0);
+        clock.observe_date(2, DAY + 1040);
         assert!(clock.dates.lock().is_wrong);
         wall.store(DAY + 1000, Ordering::Relaxed);
-        clock.heard(2, DAY + 1040, 0);
+        clock.observe_date(2, DAY + 1040);
         assert!(!clock.dates.lock().is_wrong);
         wall.store(DAY + HOUR, Ordering::Relaxed);
         advance(HEARD).await;

@@ -47,6 +47,8 @@ struct Voter {
     space: Space,
     /// Whether it answers; `None`: this leader does not know yet.
     answers: Option<bool>,
+    /// The age of the last request that it acknowledged.
+    silence: Duration,
     /// Whether this node has met its process, without which it would not vote for it.
     is_met: bool,
     matching: Option<LogId>,
@@ -61,6 +63,13 @@ fn successor(own: Space, last: Option<LogIndex>, others: &[Voter]) -> Option<Nod
     let there = others.iter().filter(|it| it.answers == Some(true) && it.is_met);
     let fit = there.filter(|it| it.space < own && has_caught_up(it));
     fit.max_by_key(|it| (Reverse(it.space), it.matching)).map(|it| it.id)
+}
+
+/// Orders voters by how likely they are to take over, best first. In an idle cluster a dead voter's
+/// log is as long as any other, so responsiveness counts first.
+fn rank_targets(mut others: Vec<Voter>) -> Vec<NodeId> {
+    others.sort_by_key(|it| (it.answers != Some(true), it.space, Reverse(it.matching), it.silence));
+    others.iter().map(|it| it.id).collect()
 }
 
 /// Whether a leader with space misses a majority for no other reason than that disks are full.
@@ -109,7 +118,23 @@ impl Inner {
 
     /// The time in which others tell how they are.
     fn heartbeats(&self) -> Duration {
-        Duration::from_millis(self.raft.config().heartbeat_interval) * HEARTBEATS
+        self.timing().heartbeat * HEARTBEATS
+    }
+
+    /// Returns the first voter that completes a handshake: `requested`, or any other voter in order
+    /// of preference. Returns `None` if this node does not lead.
+    ///
+    /// The handshake proves that the target is running. This node also votes only for a process that
+    /// it has met, which a recently started target may not be.
+    pub(crate) async fn transfer_target(&self, requested: Option<NodeId>) -> Option<NodeId> {
+        let (_, mut others) = self.other_voters()?;
+        others.retain(|voter| requested.is_none_or(|id| id == voter.id));
+        for id in rank_targets(others) {
+            if self.meet(id).await {
+                return Some(id);
+            }
+        }
+        None
     }
 
     /// This leader's last entry and the other voters; `None` if it does not lead.
@@ -119,7 +144,7 @@ impl Inner {
         if metrics.state != ServerState::Leader {
             return None;
         }
-        let heard_within = self.heartbeats().max(HEARD_WITHIN);
+        let heard_within = self.peers.round_trips.extend(self.heartbeats().max(HEARD_WITHIN), 2);
         let met = self.introductions.reachable();
         let voters = metrics.membership_config.membership().voter_ids();
         let others = voters.filter(|id| *id != self.id).map(|id| {
@@ -128,6 +153,7 @@ impl Inner {
                 id,
                 space: self.spaces.of(id),
                 answers: heard.map(|at| at.elapsed() <= heard_within),
+                silence: heard.map_or(Duration::MAX, |at| at.elapsed()),
                 is_met: met.contains(&id),
                 matching: metrics.replication.as_ref().and_then(|all| *all.get(&id)?),
             }
@@ -139,7 +165,7 @@ impl Inner {
     /// standing for election.
     pub(crate) async fn leave_leading_to_the_fit(self: Arc<Self>) {
         // Longer than others need to elect one of them.
-        let patience = Duration::from_millis(self.raft.config().election_timeout_max) * 3;
+        let patience = self.timing().election_max * 3;
         let mut unfit_since = None;
         loop {
             tokio::select! {
@@ -189,7 +215,23 @@ mod tests {
     const AWAY: Option<bool> = Some(false);
 
     fn voter(id: NodeId, space: Space, answers: Option<bool>, index: LogIndex) -> Voter {
-        Voter { id, space, answers, is_met: id != 9, matching: Some(log_id(3, index)) }
+        let (silence, matching) = (Duration::from_millis(id), Some(log_id(3, index)));
+        Voter { id, space, answers, silence, is_met: id != 9, matching }
+    }
+
+    #[test]
+    fn transfer_target_is_live_before_it_is_up_to_date() {
+        use Space::{Enough, Spent};
+        let live = voter(2, Enough, THERE, 10);
+        for worse in [
+            voter(1, Enough, AWAY, 11),
+            voter(1, Enough, None, 11),
+            voter(1, Spent, THERE, 11),
+            voter(1, Enough, THERE, 9),
+            voter(3, Enough, THERE, 10),
+        ] {
+            assert_eq!(rank_targets(vec![worse, live]), [2, worse.id], "{worse:?}");
+        }
     }
 
     #[test]

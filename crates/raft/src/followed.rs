@@ -23,7 +23,7 @@ use crate::peer::promised_term;
 use crate::peers::Peers;
 use crate::types::{Member, NodeId};
 
-/// Longest that one answer may take.
+/// Timeout of one response on a local network.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// Pause before who did not answer is asked again: a dead node refuses at once, for each read.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -103,8 +103,13 @@ impl Followed {
             found.is_some()
         });
         // An older question may have to end first.
-        timeout(ANSWERED_WITHIN * 2, judged).await.ok()?.ok()?;
+        timeout(self.response_timeout() * 2, judged).await.ok()?.ok()?;
         found.flatten()
+    }
+
+    /// Allows for the handshakes of a new connection.
+    fn response_timeout(&self) -> Duration {
+        self.peers.round_trips.extend(ANSWERED_WITHIN, 3)
     }
 
     /// Has a node asked, now or as soon as it has answered the question before.
@@ -119,7 +124,9 @@ impl Followed {
                 let came = followed.came.load(Ordering::SeqCst);
                 let answered = async {
                     let client = peers.client_of(id, &member).ok()?;
-                    timeout(ANSWERED_WITHIN, promised_term(client, peers.id)).await.ok()?
+                    timeout(followed.response_timeout(), promised_term(client, peers.id))
+                        .await
+                        .ok()?
                 };
                 let term = stop.run_until_cancelled(answered).await.flatten();
                 followed.answers.send_modify(|answers| {

@@ -1,7 +1,6 @@
 //! The parts of a node, and what can be said only with several of them at hand. What they do together is in
 //! the files of their subjects, such as [`crate::propose`]; no part knows of the whole.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_core::poll::PollService;
 use quorate_core::subscribe::Subscribers;
 use quorate_core::watch::WatchIndex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,13 +27,15 @@ use crate::leader::{Called, Leader};
 use crate::log::{LogHandle, Space};
 use crate::machine::{Raft, Replica};
 use crate::membership::{Decision, Hearing, Introductions, Myself};
-use crate::offer::Offer;
+use crate::offer::Offers;
+use crate::peer::control::Control;
 use crate::peer::snapshot::receiver::Receiver;
 use crate::peer::snapshot::underway::Underway;
 use crate::peers::Peers;
 use crate::problem::Problems;
 use crate::read_index::ReadIndex;
 use crate::spaces::Spaces;
+use crate::timing::Timing;
 use crate::types::{LogIndex, NodeId};
 
 /// Entries that a ready node may be behind what it knows to be committed.
@@ -59,9 +60,10 @@ pub(crate) struct Inner {
     pub(crate) leader: watch::Sender<Option<Leader>>,
     pub(crate) called: Arc<Called>,
     pub(crate) spaces: Arc<Spaces>,
+    pub(crate) control: Arc<Control>,
     pub(crate) forwarder: Forwarder,
     /// Proposals for this node's Raft.
-    pub(crate) offers: mpsc::Sender<Offer>,
+    pub(crate) offers: Offers,
     pub(crate) read_index: ReadIndex,
     pub(crate) answers: Answers,
     pub(crate) instances: Arc<Instances>,
@@ -103,6 +105,17 @@ impl Inner {
     /// What this node stands on.
     pub(crate) fn host(&self) -> &Host {
         &self.myself.credentials.host
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        self.myself.credentials.timing
+    }
+
+    /// Returns the term in which Raft considers this node the leader, with or without a quorum.
+    pub(crate) fn leader_term(&self) -> Option<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
     }
 
     /// How many entries are applied here, and how many are known to be committed.
@@ -147,27 +160,16 @@ impl Inner {
     pub(crate) fn has_majority(&self) -> bool {
         let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
         let Some(acknowledged) = acknowledged else { return true };
-        let voters = self.peers.members().iter().filter(|(_, _, votes)| *votes).count();
-        voters == 1 || acknowledged.elapsed() <= LEASE
+        acknowledged.elapsed() <= LEASE.max(self.timing().election_max)
+            || self.peers.membership().voter_ids().count() == 1
     }
 
-    /// Asks a voter, or the one with the longest log, to lead, and waits until somebody else does.
+    /// Transfers leadership to the given voter, or to the best available one, and waits for a new
+    /// leader. Does nothing if this node does not lead.
     pub(crate) async fn hand_over_leadership(&self, to: Option<NodeId>) {
-        let target = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            if metrics.state != ServerState::Leader {
-                return;
-            }
-            let voters: BTreeSet<_> = metrics.membership_config.membership().voter_ids().collect();
-            let replication = metrics.replication.iter().flatten();
-            replication
-                .filter(|(id, _)| **id != self.id && voters.contains(id))
-                .filter(|(id, _)| to.is_none_or(|to| to == **id))
-                .max_by_key(|(_, matching)| matching.as_ref().map(|id| id.index))
-                .map(|(id, _)| *id)
-        };
-        let Some(target) = target else { return };
+        let limit = self.peers.round_trips.extend(HAND_OVER_LIMIT, 4);
+        let target = tokio::time::timeout(limit, self.transfer_target(to)).await;
+        let Ok(Some(target)) = target else { return };
         if self.raft.trigger().transfer_leader(target).await.is_err() {
             return;
         }
@@ -178,7 +180,9 @@ impl Inner {
     pub(crate) async fn await_successor(&self) {
         let mut leaders = self.leader.subscribe();
         let moved = leaders.wait_for(|leader| leader.as_ref().is_some_and(|l| l.id != self.id));
-        if tokio::time::timeout_at(Instant::now() + HAND_OVER_LIMIT, moved).await.is_err() {
+        // The transfer request, the vote, and the new leader's connection and first entry.
+        let limit = self.peers.round_trips.extend(HAND_OVER_LIMIT, 4);
+        if tokio::time::timeout(limit, moved).await.is_err() {
             tracing::warn!("leadership was not taken over in time");
         }
     }

@@ -23,7 +23,7 @@ use quorate_core::time::Revision;
 use quorate_core::watch::AnnounceQueue;
 use tokio::time::Instant;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, StampedEntry};
 use crate::host::Host;
 use crate::members;
 use crate::pending::OpenProposals;
@@ -121,6 +121,7 @@ struct Done {
     events: Vec<ChangeEvent>,
     changes: Vec<RowChange>,
     checkpoints: Vec<State>,
+    last_stamped: Option<StampedEntry>,
 }
 
 impl Done {
@@ -132,6 +133,7 @@ impl Done {
             Prepared::Nothing => {}
             Prepared::Members(members) => store.set_membership(members),
             Prepared::Apply(drafted) => {
+                self.last_stamped = Some(StampedEntry { term: term_of(id), revision });
                 let proposal = drafted.proposal();
                 is_checkpoint = proposal.command == Command::Checkpoint;
                 let id = proposal.id;
@@ -169,7 +171,7 @@ impl Machine {
             for (id, prepared) in prepared {
                 done.take(&mut store, &id, prepared);
             }
-            applied.clock.applied(store.header());
+            applied.clock.applied(store.header(), done.last_stamped);
             done.changes.extend(store.origin_changes());
             (store.header_record(), store.header().revision)
         };
@@ -264,7 +266,7 @@ impl Machine {
         let applied = &*self.0;
         let fresh = state.clone();
         let old = applied.store.replace(state);
-        applied.clock.applied(fresh.header());
+        applied.clock.installed(fresh.header());
         // Both may take long, and this thread is Raft's: comparing what is watched, and freeing
         // the state that was.
         let (announce, new) = (Arc::clone(&applied.announce), fresh.clone());

@@ -6,6 +6,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
@@ -35,6 +36,18 @@ impl Collector for NodeMetrics {
             let gauge = ConstGauge::new(value);
             let metric = encoder.encode_descriptor(name, help, None, gauge.metric_type())?;
             gauge.encode(metric)?;
+        }
+        let mut family = encoder.encode_descriptor(
+            "quorate_peer_round_trip_seconds",
+            "Round-trip time to each peer that responds",
+            None,
+            MetricType::Gauge,
+        )?;
+        for (id, member, _) in inner.peers.others() {
+            let Some(round_trip) = inner.peers.round_trips.get(id) else { continue };
+            let peer = inner.peers.address_of(id, &member.peer);
+            let labels = [("id", format!("{id:016x}")), ("peer", peer)];
+            ConstGauge::new(round_trip.as_secs_f64()).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }

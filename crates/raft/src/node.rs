@@ -204,6 +204,7 @@ impl Node {
                 id,
                 is_voter,
                 is_reachable: id == inner.id || reachable.contains(&id),
+                round_trip: inner.peers.round_trips.get(id),
                 matching_index: matching(id),
                 waits: if is_voter { None } else { Some(waits(id, &member, &all)) },
                 release,

@@ -6,17 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::ClientWriteResult;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::error::ProposeError;
 use crate::host::Host;
 use crate::machine::Raft;
+use crate::peer::MAX_COMMAND_BYTES;
 use crate::types::{Outlet, Record, TypeConfig};
 
 /// Proposals of one round at most, and of those that wait for it.
 const MOST: usize = 1024;
+/// Bytes of proposals that Raft may hold without an outcome. openraft limits its queue by count
+/// only, and does not drain it while it waits for the disk.
+const MAX_PENDING_BYTES: usize = 2 * MAX_COMMAND_BYTES;
 /// Longest that a round keeps the next one waiting: a slow disk or a distant majority has several under
 /// way.
 const LONGEST: Duration = Duration::from_millis(4);
@@ -30,6 +35,27 @@ pub(crate) struct Offer {
     pub(crate) tell: Box<dyn FnOnce(ClientWriteResult<TypeConfig>) + Send>,
 }
 
+/// The queue of proposals for this node's Raft.
+pub(crate) struct Offers {
+    queue: mpsc::Sender<Offer>,
+    bytes: Arc<Semaphore>,
+}
+
+impl Offers {
+    fn new(queue: mpsc::Sender<Offer>) -> Self {
+        Self { queue, bytes: Arc::new(Semaphore::new(MAX_PENDING_BYTES)) }
+    }
+
+    /// Reserves memory for a proposal until the permit is dropped. Returns `None` at the limit.
+    pub(crate) fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.bytes).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
+    }
+
+    pub(crate) async fn send(&self, offer: Offer) -> Result<(), ProposeError> {
+        self.queue.send(offer).await.map_err(|_| ProposeError::Stopped)
+    }
+}
+
 /// Held by each proposal of a round until it has ended.
 type RoundHold = Arc<oneshot::Sender<()>>;
 
@@ -40,12 +66,12 @@ pub(crate) fn start(
     runtime: &tokio::runtime::Handle,
     raft: Raft,
     stop: CancellationToken,
-) -> mpsc::Sender<Offer> {
+) -> Offers {
     let (offers, queue) = mpsc::channel(MOST);
     host.spawn(tasks, runtime, async move {
         stop.run_until_cancelled(offer_in_rounds(raft, queue)).await;
     });
-    offers
+    Offers::new(offers)
 }
 
 async fn offer_in_rounds(raft: Raft, queue: mpsc::Receiver<Offer>) {
@@ -111,6 +137,16 @@ mod tests {
             let offer = Offer { record: Record(Bytes::new()), tell: Box::new(drop) };
             assert!(sender.send(offer).await.is_ok());
         }
+    }
+
+    #[test]
+    fn pending_proposals_are_limited_by_bytes() {
+        let offers = Offers::new(mpsc::channel(MOST).0);
+        let first = offers.reserve(MAX_COMMAND_BYTES).unwrap();
+        let _second = offers.reserve(MAX_COMMAND_BYTES).unwrap();
+        assert!(offers.reserve(1).is_none());
+        drop(first);
+        assert!(offers.reserve(MAX_COMMAND_BYTES).is_some());
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@
 //! The receiving half is [`service`].
 
 pub(crate) mod codec;
+pub(crate) mod control;
 pub(crate) mod listen;
 mod patience;
 mod progress;
@@ -38,8 +39,10 @@ use crate::log::{Lack, Space};
 use crate::met::{Met, Run};
 use crate::snapshot::{RaftSnapshot, SnapshotFile};
 use crate::spaces::Spaces;
+use crate::timing::Timing;
 use crate::types::{Member, NodeId, TypeConfig, Vote};
 use codec::{Garbled, append_out, append_reply_in, transfer_out, vote_reply_in, vote_request_out};
+use control::Control;
 use patience::{ANSWERED_WITHIN, Unanswered};
 use progress::Ended;
 use route::Route;
@@ -75,7 +78,6 @@ pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// See [`STREAM_WINDOW_BYTES`].
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A silent connection is given up after interval + timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -92,6 +94,7 @@ pub(crate) struct Credentials {
     /// What the secret makes of a connection.
     pub(crate) secure: Option<Secure>,
     pub(crate) host: Host,
+    pub(crate) timing: Timing,
 }
 
 impl Credentials {
@@ -161,10 +164,13 @@ pub(crate) fn client(
 ) -> Result<Client, tonic::transport::Error> {
     let route = match credentials.host.simulation() {
         Some(network) => Route::Simulated(Arc::clone(network), Arc::from(address)),
-        None => Route::Connection(match &credentials.secure {
-            Some(secure) => endpoint(address)?.connect_with_connector_lazy(secure.to(address)),
-            None => endpoint(address)?.connect_lazy(),
-        }),
+        None => {
+            let endpoint = endpoint(address, credentials.timing)?;
+            Route::Connection(match &credentials.secure {
+                Some(secure) => endpoint.connect_with_connector_lazy(secure.to(address)),
+                None => endpoint.connect_lazy(),
+            })
+        }
     };
     let tagged = PeerClient::with_interceptor(route, Tag::new(credentials, cluster, to));
     Ok(tagged
@@ -172,14 +178,14 @@ pub(crate) fn client(
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
-fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
+fn endpoint(address: &str, timing: Timing) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(timing.connect_timeout())
         .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT.max(timing.max_round_trip()))
         .keep_alive_while_idle(true))
 }
 
@@ -189,6 +195,7 @@ pub(crate) struct Network {
     pub(crate) credentials: Credentials,
     pub(crate) cluster: Arc<std::sync::OnceLock<u64>>,
     pub(crate) met: Arc<Met>,
+    pub(crate) control: Arc<Control>,
     /// Wakes who tells the members who this node is.
     pub(crate) introduce: Arc<Notify>,
     pub(crate) spaces: Arc<Spaces>,
@@ -213,6 +220,7 @@ impl Network {
             credentials: credentials.clone(),
             cluster: Arc::clone(cluster),
             met: Arc::default(),
+            control: Arc::new(Control::new(credentials.clone(), Arc::clone(cluster))),
             introduce: Arc::default(),
             spaces: Arc::default(),
             underway: Arc::default(),
@@ -291,10 +299,27 @@ fn garbled(error: Garbled) -> RpcError {
 }
 
 impl Link {
-    /// A client of where the peer is now.
+    fn address(&self) -> String {
+        self.network.met.address_of(self.target).unwrap_or_else(|| self.known.clone())
+    }
+
+    /// Returns a client on the peer's shared control connection.
+    fn control_client(&self) -> Result<Client, Unreachable<TypeConfig>> {
+        let client = self.network.control.client(self.target, &self.address());
+        client.map_err(|error| Unreachable::from_string(&error))
+    }
+
+    /// Returns a client for the peer's current address. Replication has a connection of its own, so
+    /// that large entries do not delay heartbeats.
     fn client(&mut self) -> Result<Client, Unreachable<TypeConfig>> {
-        let Network { credentials, cluster, met, .. } = &self.network;
-        let address = met.address_of(self.target).unwrap_or_else(|| self.known.clone());
+        if self.purpose == Purpose::Heartbeats {
+            if self.network.control.are_heartbeats_suspended() {
+                return Err(Unreachable::from_string("heartbeats are suspended: no quorum"));
+            }
+            return self.control_client();
+        }
+        let Network { credentials, cluster, .. } = &self.network;
+        let address = self.address();
         if let Some((held, client)) = &self.client
             && *held == address
         {
@@ -323,7 +348,8 @@ impl Link {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut request = tonic::Request::new(vote_request_out(&rpc, is_pre_vote));
         request.set_timeout(option.hard_ttl());
-        let reply = self.client()?.vote(request).await.map_err(|status| self.error(&status))?;
+        let reply =
+            self.control_client()?.vote(request).await.map_err(|status| self.error(&status))?;
         vote_reply_in(reply.into_inner()).map_err(garbled)
     }
 }
@@ -439,7 +465,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let mut message = tonic::Request::new(transfer_out(&request));
         message.set_timeout(option.hard_ttl());
         let reply = self
-            .client()?
+            .control_client()?
             .transfer_leader(message)
             .await
             .map_err(|status| self.error(&status))?

@@ -12,6 +12,7 @@ use crate::machine::Raft;
 use crate::membership::Myself;
 use crate::met::Met;
 use crate::peer::{Client, client};
+use crate::round_trips::RoundTrips;
 use crate::types::{Member, Membership, NodeId};
 
 /// See the module.
@@ -22,6 +23,7 @@ pub(crate) struct Peers {
     /// The cluster that this node belongs to, once it does.
     pub(crate) cluster: Arc<OnceLock<u64>>,
     pub(crate) met: Arc<Met>,
+    pub(crate) round_trips: RoundTrips,
     raft: Raft,
     /// With the address that each connection goes to.
     clients: Mutex<BTreeMap<NodeId, (String, Client)>>,
@@ -42,7 +44,8 @@ impl Peers {
         raft: Raft,
     ) -> Self {
         let id = myself.credentials.node_id;
-        Self { id, myself, cluster, met, raft, clients: Mutex::default() }
+        let (round_trips, clients) = Default::default();
+        Self { id, myself, cluster, met, round_trips, raft, clients }
     }
 
     /// The members as Raft has them.

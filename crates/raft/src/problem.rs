@@ -44,6 +44,8 @@ pub(crate) enum About {
     Snapshot,
     /// Nobody leads.
     Leader,
+    /// The round trip to a quorum is too long for the election timeouts.
+    Latency,
     /// There is no cluster yet, or none that takes this node in.
     Founding,
     /// `peers` answer as other clusters, and this node does not serve.

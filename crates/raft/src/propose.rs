@@ -230,7 +230,7 @@ impl Inner {
         self.lead(id, command, refuse).await
     }
 
-    /// Offers a proposal to this node's own Raft, stamped by this node's clock.
+    /// Timestamps a proposal and submits it to this node's Raft. Calls `refuse` if it is rejected.
     pub(crate) async fn lead(
         &self,
         id: ProposalId,
@@ -254,15 +254,27 @@ impl Inner {
             refuse(NotTaken::Overloaded);
             return Ok(());
         }
-        let sealed = seal(id, self.applied.clock.stamp(), command);
-        let tell = Box::new(move |told| match told {
-            Ok(_) => {}
-            Err(ClientWriteError::ForwardToLeader(_)) => refuse(NotTaken::NotLeader),
-            // It was appended and cut off by another leader, or the node stops: it may live on in
-            // another log.
-            Err(_) => refuse(NotTaken::LinkLost),
+        // A leader whose Raft core is blocked on the disk keeps its state, but loses its majority.
+        let term = self.leader_term().filter(|_| self.has_majority());
+        let Some(stamp) = term.and_then(|term| self.applied.clock.stamp(term)) else {
+            refuse(NotTaken::NotLeader);
+            return Ok(());
+        };
+        let Some(reserved) = self.offers.reserve(command.len()) else {
+            refuse(NotTaken::Overloaded);
+            return Ok(());
+        };
+        let record = Record(seal(id, stamp, command));
+        let tell = Box::new(move |told| {
+            drop(reserved);
+            match told {
+                Ok(_) => {}
+                Err(ClientWriteError::ForwardToLeader(_)) => refuse(NotTaken::NotLeader),
+                // A new leader truncated the entry, or this node is stopping. The entry may still
+                // commit from another node's log.
+                Err(_) => refuse(NotTaken::LinkLost),
+            }
         });
-        let offer = Offer { record: Record(sealed), tell };
-        self.offers.send(offer).await.map_err(|_| ProposeError::Stopped)
+        self.offers.send(Offer { record, tell }).await
     }
 }

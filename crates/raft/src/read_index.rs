@@ -59,7 +59,9 @@ impl ReadIndex {
         }
         let mut client = self.client_of(leader)?;
         let asked = client.read_index(wire::ReadIndexRequest {});
-        let reply = tokio::time::timeout(ATTEMPT_LIMIT, asked).await.ok()?.ok()?;
+        // A new connection to the leader, and one from the leader to a follower.
+        let limit = self.peers.round_trips.extend(ATTEMPT_LIMIT, 6);
+        let reply = tokio::time::timeout(limit, asked).await.ok()?.ok()?;
         reply.into_inner().index
     }
 

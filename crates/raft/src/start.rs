@@ -59,19 +59,21 @@ use crate::problem::Problems;
 use crate::progress::Progress;
 use crate::read_index::ReadIndex;
 use crate::room::Room;
+use crate::timing::Timing;
 use crate::types::{LogId, NodeId, log_id};
 
 /// After so long a silence another node's connection is asked for a sign of life, and is closed if none
 /// comes for as long again.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-fn raft_config(config: &NodeConfig) -> Result<openraft::Config, StartError> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
+    let millis =
+        |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     openraft::Config {
         cluster_name: "quorate".to_owned(),
-        heartbeat_interval: millis(config.heartbeat),
-        election_timeout_min: millis(config.election_min),
-        election_timeout_max: millis(config.election_max),
+        heartbeat_interval: millis(timing.heartbeat_timeout()),
+        election_timeout_min: millis(timing.election_min),
+        election_timeout_max: millis(timing.lease()),
         enable_pre_vote: Some(true),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 1024,
@@ -167,6 +169,7 @@ fn credentials(config: &NodeConfig, identity: &Identity) -> Result<Credentials, 
     let is_old = identity.made_at() < ACCESS_LEVEL;
     let of_secrets = || Secure::new(&config.secrets, config.certificates.clone(), is_old);
     let secure = (!config.secrets.is_empty()).then(of_secrets);
+    let NodeConfig { heartbeat, election_min, election_max, .. } = *config;
     Ok(Credentials {
         node_id: identity.node_id(),
         run: Run { starts: identity.starts(), nonce },
@@ -174,6 +177,7 @@ fn credentials(config: &NodeConfig, identity: &Identity) -> Result<Credentials, 
         secrets: config.secrets.clone().into(),
         secure: secure.transpose().map_err(StartError::Secret)?,
         host: config.host.clone(),
+        timing: Timing { heartbeat, election_min, election_max },
     })
 }
 
@@ -206,7 +210,6 @@ async fn assemble(
         last: handle.last_log_id().max(handle.purged()).max(applied),
     });
     let index = Arc::new(watch_index(&host));
-    let polls = PollService::new(Arc::clone(&index), config.capacity, Instant::now());
     let progress = Progress::default();
     progress.advance(state.header().revision);
     let clock = Arc::new(Clock::new(config.now_ms.clone(), state.header()));
@@ -227,8 +230,8 @@ async fn assemble(
     }
     credentials.secure.iter().for_each(|secure| secure.started(&applied.store));
     let network = Network::new(&credentials, &cluster);
-    let (raft_config, machine) = (Arc::new(raft_config(&config)?), Machine(Arc::clone(&applied)));
-    let raft = Raft::new(id, raft_config, network.clone(), log, machine)
+    let raft_config = Arc::new(raft_config(credentials.timing)?);
+    let raft = Raft::new(id, raft_config, network.clone(), log, Machine(Arc::clone(&applied)))
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -259,12 +262,13 @@ async fn assemble(
         underway: network.underway,
         receiver: Arc::new(Receiver::new(&applied.snapshots)),
         applied,
-        polls,
+        polls: PollService::new(Arc::clone(&index), config.capacity, Instant::now()),
         subscribers: Subscribers::default(),
         index,
         leader,
         called: Arc::default(),
         spaces: network.spaces,
+        control: network.control,
         forwarder,
         read_index,
         answers: Answers::default(),
@@ -359,6 +363,8 @@ impl Inner {
             self.stop.clone(),
         );
         self.spawn_on(runtime, follow);
+        self.spawn_on(runtime, Arc::clone(self).send_heartbeats());
+        self.spawn_on(runtime, Arc::clone(self).measure_round_trips());
         self.spawn_on(runtime, Arc::clone(self).stand_if_alone());
         self.spawn_on(runtime, Arc::clone(self).leave_leading_to_the_fit());
         self.spawn_on(runtime, Arc::clone(self).found_or_wait());

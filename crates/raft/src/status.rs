@@ -1,5 +1,7 @@
 //! What a node says of itself and of its cluster, for probes, operators and tests.
 
+use std::time::Duration;
+
 use quorate_core::store::Fingerprint;
 
 use crate::problem::Problem;
@@ -29,6 +31,8 @@ pub struct MemberStatus {
     pub is_voter: bool,
     /// Whether it answered this node lately; true for this node itself.
     pub is_reachable: bool,
+    /// The round-trip time from this node; `None` for this node and for an unreachable member.
+    pub round_trip: Option<Duration>,
     /// The last entry that its log is known to have; the leader alone knows it of others.
     pub matching_index: Option<LogIndex>,
     /// Why a learner does not vote yet, and what an operator can do about it.

@@ -24,7 +24,7 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 /// Longest that a change waits for another one.
 pub(super) const TURN_LIMIT: Duration = Duration::from_secs(10);
 /// A member that has not answered its leader for so long is not counted on.
-pub(super) const SILENT: Duration = Duration::from_millis(1500);
+const SILENT: Duration = Duration::from_millis(1500);
 /// Feature level that knows `Command::Retire`.
 const RETIRING_LEVEL: u32 = 2;
 /// How often somebody is asked to take the leadership over, two seconds each.
@@ -316,6 +316,14 @@ impl Inner {
             if !voters.contains(&to) {
                 return ChangeOutcome::Refused(format!("{} is no voter", name(to)));
             }
+            // A transfer cannot be canceled, and stops writes until another node leads.
+            self.await_metrics(|| !self.is_silent(to)).await;
+            if self.is_silent(to) && self.leads() {
+                return ChangeOutcome::Refused(format!(
+                    "{} does not respond to the leader: start it, or choose another voter",
+                    name(to)
+                ));
+            }
         } else if voters.len() == 1 {
             return ChangeOutcome::Refused("there is no other voter".to_owned());
         }
@@ -404,12 +412,13 @@ impl Inner {
         voters: &BTreeSet<NodeId>,
         members: &StoredMembership,
     ) -> Option<String> {
-        self.hear_of(voters).await;
+        // A new leader has no responses yet.
+        self.await_metrics(|| voters.iter().all(|id| self.silence(*id) != Duration::MAX)).await;
         let asked = voters.iter().map(|id| async move {
             let member = members.membership().get_node(id)?;
             let address = self.peers.address_of(*id, &member.peer);
             let answers = *id == self.id
-                || (self.silence(*id) <= SILENT
+                || (!self.is_silent(*id)
                     && self.hello(&address).await.is_ok_and(|reply| reply.node_id == *id));
             (!answers).then_some(*id)
         });
@@ -426,19 +435,21 @@ impl Inner {
         })
     }
 
-    /// Waits until each of them has answered this leader once: one that leads since a moment ago has
-    /// heard of nobody yet. No longer than a silent member is counted on.
-    async fn hear_of(&self, voters: &BTreeSet<NodeId>) {
+    /// Waits until Raft's metrics meet a condition, at most as long as a member may be silent.
+    async fn await_metrics(&self, condition: impl Fn() -> bool) {
         let mut metrics = self.raft.data_metrics();
-        let heard = async {
-            while voters.iter().any(|id| self.silence(*id) == Duration::MAX) {
-                if metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
-        // Who is silent still is told of by who asks.
-        drop(tokio::time::timeout(SILENT, heard).await);
+        let met = async { while !condition() && metrics.changed().await.is_ok() {} };
+        // The caller handles the timeout by checking again.
+        drop(tokio::time::timeout(self.max_silence(), met).await);
+    }
+
+    fn max_silence(&self) -> Duration {
+        self.peers.round_trips.extend(SILENT, 2)
+    }
+
+    /// Returns whether a member has not responded to this leader recently.
+    pub(super) fn is_silent(&self, id: NodeId) -> bool {
+        self.silence(id) > self.max_silence()
     }
 
     /// How long a member has not answered this leader.

@@ -8,17 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
+use quorate_core::time::Revision;
+use tokio::time::{Instant, sleep_until};
 
 use super::decide::Serving;
 use super::introductions::introduction;
+use crate::clock::Reading;
 use crate::inner::Inner;
 use crate::met::{Introduction, Judgement, copied};
 use crate::peer::codec::member_out;
 use crate::peer::wire;
 use crate::problem::{About, Problem};
 use crate::release::{FEATURE_LEVEL, RELEASE};
-use crate::types::LogId;
+use crate::types::{LogId, NodeId};
 
 /// Longest that one hello may take while the process of before is looked for.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(600);
@@ -28,6 +33,16 @@ const PROBE_PAUSE: Duration = Duration::from_secs(2);
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
 /// Before it is told again to one that does not know it.
 const STRANGER_PAUSE: Duration = Duration::from_millis(50);
+
+/// The result of a hello to one address.
+#[derive(Debug)]
+enum Probed {
+    Admitted(NodeId),
+    /// A member responded that must not take part.
+    Rejected(NodeId, Problem),
+    /// No member of this cluster responded.
+    Absent,
+}
 
 /// Why this node must not take part, when a member of its own cluster says so.
 fn refusal(reply: &wire::HelloReply, cluster: u64) -> Option<String> {
@@ -43,14 +58,25 @@ impl Inner {
         if let Some(clocks) =
             reply.clocks.filter(|_| cluster.is_some() && reply.cluster_id == cluster)
         {
-            self.applied.clock.heard(reply.node_id, clocks.date_ms, clocks.steady_us);
+            self.observe_clocks(reply.node_id, clocks);
         }
         Ok(reply)
     }
 
+    fn observe_clocks(&self, peer: NodeId, clocks: wire::Clocks) {
+        let clock = &self.applied.clock;
+        clock.observe_date(peer, clocks.date_ms);
+        // An earlier release does not report its revision, so its clock counts only while it leads.
+        let leads = self.leader.borrow().as_ref().is_some_and(|leader| leader.id == peer);
+        let assumed = leads.then(|| self.applied.store.revision());
+        if let Some(applied) = clocks.applied.map(Revision).or(assumed) {
+            clock.observe_steady(peer, Reading { steady_us: clocks.steady_us, applied });
+        }
+    }
+
     fn clocks(&self) -> wire::Clocks {
-        let (date_ms, steady_us) = self.applied.clock.tell();
-        wire::Clocks { date_ms, steady_us }
+        let (date_ms, Reading { steady_us, applied }) = self.applied.clock.read();
+        wire::Clocks { date_ms, steady_us, applied: Some(applied.0) }
     }
 
     /// Answers a hello.
@@ -103,10 +129,10 @@ impl Inner {
             Judgement::Welcome => Ok(()),
             Judgement::Refused(why) => Err(why),
             Judgement::After(before, address) => {
+                let limit = self.peers.round_trips.extend(LOOK_TIMEOUT, 3);
                 // Whoever has the address of the one before is not beside it.
                 if let Some(address) = address.filter(|address| *address != who.member.peer)
-                    && let Ok(Ok(reply)) =
-                        tokio::time::timeout(LOOK_TIMEOUT, self.hello(&address)).await
+                    && let Ok(Ok(reply)) = tokio::time::timeout(limit, self.hello(&address)).await
                     && reply.node_id == who.id
                     && reply.run.is_some_and(|run| run.nonce == before.nonce)
                 {
@@ -138,65 +164,129 @@ impl Inner {
         ))
     }
 
-    /// Tells every other member now and then who this node is, and asks whether it is there.
+    /// Sends a hello to every other member periodically and on demand, until the node stops. Each
+    /// response takes effect at once, so an address that times out delays no other handshake.
     pub(crate) async fn probe_members(self: Arc<Self>) {
         let mut serving = Serving::default();
+        let mut in_flight = FuturesUnordered::new();
+        let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
+        let mut last_round = Instant::now();
+        let mut requested = Some(last_round);
         loop {
-            self.probe_once().await;
-            self.look_at_peers(&mut serving).await;
             let pause = if self.decision.may_serve() { PROBE_PAUSE } else { UNDECIDED_PAUSE };
+            let next_round = requested.unwrap_or(last_round + pause);
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
-                () = self.introductions.wanted() => tokio::time::sleep(STRANGER_PAUSE).await,
-                () = tokio::time::sleep(pause) => {}
+                Some((address, result)) = in_flight.next() => {
+                    pending.remove::<String>(&address);
+                    results.insert(address, result);
+                    self.publish_probes(&results);
+                    if pending.is_empty() {
+                        self.look_at_peers(&mut serving).await;
+                    }
+                }
+                () = self.hello_requested(), if requested.is_none() => {
+                    requested = Some(Instant::now() + STRANGER_PAUSE);
+                }
+                () = sleep_until(next_round) => {
+                    (last_round, requested) = (Instant::now(), None);
+                    let addresses = self.start_probe_round();
+                    results.retain(|address, _| addresses.contains::<String>(address));
+                    self.publish_probes(&results);
+                    // Otherwise the last response of this round triggers the check.
+                    if addresses.is_empty() || !pending.is_empty() {
+                        self.look_at_peers(&mut serving).await;
+                    }
+                    let idle = addresses.into_iter().filter(|it| pending.insert(it.clone()));
+                    in_flight.extend(idle.map(|address| self.probe(address)));
+                }
             }
         }
     }
 
-    async fn probe_once(&self) {
+    /// Resolves when a round of hellos is needed ahead of schedule.
+    async fn hello_requested(&self) {
+        tokio::select! {
+            biased;
+            () = self.introductions.wanted() => {}
+            () = self.applied.clock.was_set_back() => {}
+        }
+    }
+
+    /// Returns the addresses to probe, and forgets other addresses and former members.
+    fn start_probe_round(&self) -> BTreeSet<String> {
         let members = self.peers.members();
         let mut addresses: BTreeSet<String> = members
             .iter()
             .map(|(id, member, _)| self.peers.address_of(*id, &member.peer))
             .collect();
-        // All may have moved: then only the configured names lead anywhere.
+        // If all members have moved, only the configured names lead anywhere.
         addresses.extend(self.myself.peers.iter().cloned());
         addresses.append(&mut self.introductions.take_callers());
         addresses.remove(&self.myself.me.peer);
-        let Some(cluster) = self.peers.cluster.get().copied() else { return };
+        if self.peers.cluster.get().is_none() {
+            return BTreeSet::new();
+        }
         self.hearing.keep_only(&addresses);
-        let asked = addresses.iter().map(|address| self.hello(address));
-        let (mut reachable, mut refused) = (BTreeSet::new(), BTreeMap::new());
-        for reply in futures_util::future::join_all(asked).await.into_iter().flatten() {
-            if let Some(why) = refusal(&reply, cluster) {
-                self.introductions.give_up(why);
-                return;
-            }
-            if reply.cluster_id != Some(cluster) {
-                continue;
-            }
-            let wire::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
-            let who = introduction(node_id, member, run, (release, feature_level));
-            match self.admit(&who).await {
-                Ok(()) => {
-                    reachable.insert(node_id);
-                    if let Some(run) = who.run {
-                        self.introductions.has_met(node_id, run);
-                    }
+        self.peers.met.retain(|id| members.iter().any(|(member, _, _)| *member == id));
+        addresses
+    }
+
+    /// Sends a hello to one member now, and returns whether that member responded and was admitted.
+    pub(crate) async fn meet(&self, id: NodeId) -> bool {
+        let Some(member) = self.peers.membership().get_node(&id).cloned() else { return false };
+        let (_, result) = self.probe(self.peers.address_of(id, &member.peer)).await;
+        matches!(result, Probed::Admitted(admitted) if admitted == id)
+    }
+
+    async fn probe(&self, address: String) -> (String, Probed) {
+        let result = match (self.hello(&address).await, self.peers.cluster.get()) {
+            (Ok(reply), Some(cluster)) => self.check_reply(reply, *cluster).await,
+            (Err(_), _) | (_, None) => Probed::Absent,
+        };
+        (address, result)
+    }
+
+    async fn check_reply(&self, reply: wire::HelloReply, cluster: u64) -> Probed {
+        if let Some(why) = refusal(&reply, cluster) {
+            self.introductions.give_up(why);
+            return Probed::Absent;
+        }
+        if reply.cluster_id != Some(cluster) {
+            return Probed::Absent;
+        }
+        let wire::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
+        let who = introduction(node_id, member, run, (release, feature_level));
+        if let Err(why) = self.admit(&who).await {
+            let what = format!("node {node_id:016x} at {} takes no part", who.member);
+            return Probed::Rejected(node_id, Problem::new(what, why));
+        }
+        if let Some(run) = who.run {
+            self.introductions.has_met(node_id, run);
+        }
+        Probed::Admitted(node_id)
+    }
+
+    /// Updates the reachable members and the alarms from the last result of each address.
+    fn publish_probes(&self, results: &BTreeMap<String, Probed>) {
+        let (mut reachable, mut rejected) = (BTreeSet::new(), BTreeMap::new());
+        for result in results.values() {
+            match result {
+                Probed::Admitted(id) => {
+                    reachable.insert(*id);
                 }
-                Err(why) => {
-                    let what = format!("node {node_id:016x} at {} takes no part", who.member);
-                    refused.insert(node_id, Problem::new(what, why));
+                Probed::Rejected(id, problem) => {
+                    rejected.insert(*id, problem.clone());
                 }
+                Probed::Absent => {}
             }
         }
-        // One id may be there twice: a copy is refused beside its original.
-        self.problems.end(|it| matches!(it, About::Refusal(id) if !refused.contains_key(id)));
-        for (id, problem) in refused {
+        // One ID can be in both sets: a copy is rejected while its original is admitted.
+        self.problems.end(|it| matches!(it, About::Refusal(id) if !rejected.contains_key(id)));
+        for (id, problem) in rejected {
             self.problems.set(About::Refusal(id), Some(problem), Duration::ZERO);
         }
         self.introductions.have_answered(reachable);
-        self.peers.met.retain(|id| members.iter().any(|(member, _, _)| *member == id));
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
@@ -13,7 +12,6 @@ use crate::peer::{Credentials, client, wire};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, Member, NodeId};
 
-const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// Callers that wait to be said hello to.
 const MAX_CALLERS: usize = 64;
 
@@ -60,7 +58,9 @@ impl Myself {
         };
         let mut client = client(address, &self.credentials, None, None)
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-        match tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await {
+        match tokio::time::timeout(self.credentials.timing.hello_timeout(), client.hello(request))
+            .await
+        {
             Ok(reply) => Ok(reply?.into_inner()),
             Err(_) => Err(tonic::Status::deadline_exceeded("no answer")),
         }

@@ -12,7 +12,7 @@ use quorate_core::kind::cell::ACCESS_LEVEL;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use super::change::{ChangeOutcome, SILENT};
+use super::change::ChangeOutcome;
 use crate::inner::Inner;
 use crate::problem::{About, Problem};
 use crate::release::FEATURE_LEVEL;
@@ -109,7 +109,7 @@ impl Inner {
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         let learners = members.membership().nodes().filter(|(id, _)| !voters.contains(id));
         for (id, member) in learners {
-            if member.stays_learner || !self.is_caught_up(*id) || self.silence(*id) > SILENT {
+            if member.stays_learner || !self.is_caught_up(*id) || self.is_silent(*id) {
                 continue;
             }
             let place = voters.iter().copied().find(|voter| {
@@ -165,7 +165,7 @@ impl Inner {
     }
 
     fn promotion(&self, id: NodeId, voters: &BTreeSet<NodeId>) -> Option<Step> {
-        let live = voters.iter().filter(|voter| self.silence(**voter) <= SILENT).count() + 1;
+        let live = voters.iter().filter(|voter| !self.is_silent(**voter)).count() + 1;
         (live > voters.len().div_ceil(2)).then(|| {
             let text = format!("learner {id:016x} has caught up and votes now");
             Step::new(ChangeMembers::AddVoterIds(BTreeSet::from([id])), text)
@@ -176,7 +176,7 @@ impl Inner {
     /// themselves.
     fn replacement(&self, old: NodeId, new: NodeId, voters: &BTreeSet<NodeId>) -> Option<Step> {
         let others_are_well = voters.iter().filter(|voter| **voter != old).all(|voter| {
-            *voter == self.id || (self.silence(*voter) <= SILENT && self.is_caught_up(*voter))
+            *voter == self.id || (!self.is_silent(*voter) && self.is_caught_up(*voter))
         });
         others_are_well.then(|| {
             let change = ChangeMembers::Batch(vec![

@@ -14,6 +14,8 @@ use crate::types::{Member, NodeId};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// An election takes less, and members are asked every two seconds whether they are there.
 const LEADERLESS: Duration = Duration::from_secs(5);
+/// Latency must stay too high for this long before it is an alarm.
+const HIGH_LATENCY: Duration = Duration::from_secs(3);
 /// A restart takes less.
 const SILENT: Duration = Duration::from_secs(15);
 /// The leader replaces a lost disk by itself after half of that, where it may.
@@ -64,7 +66,11 @@ impl Inner {
         let has_leader = self.leader.borrow().as_ref().is_some_and(|it| it.id != self.id);
         let leads = self.leads();
         let nobody_leads = !members.is_empty() && !has_leader && !leads;
-        let problem = nobody_leads.then(|| {
+        let latency = self.latency_problem();
+        // The latency alarm names the cause, which the general alarm could only guess.
+        let is_unexplained = nobody_leads && latency.is_none();
+        self.problems.set(About::Latency, latency, HIGH_LATENCY);
+        let problem = is_unexplained.then(|| {
             let (mut addresses, mut taken) = (Vec::new(), Vec::new());
             for (id, member, _) in silent.clone().filter(|(.., votes)| *votes) {
                 let address = self.peers.address_of(*id, &member.peer);

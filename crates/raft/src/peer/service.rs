@@ -79,14 +79,20 @@ impl PeerService {
         hex(caller.metadata, FROM).ok_or_else(|| Status::unauthenticated("no sender"))
     }
 
+    /// Checks the secret, and that the call is addressed to this node.
+    fn check_recipient(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
+        let from = self.check_secret(caller)?;
+        if hex(caller.metadata, TO) != Some(self.0.id) {
+            return Err(Status::failed_precondition("this address is another node"));
+        }
+        Ok(from)
+    }
+
     /// Checks that a call of Raft comes from this node's cluster and means this node. A node that
     /// belongs to none takes the cluster of the first caller that knows its id: only a node that
     /// met it in founding, or was told to add it, does.
     async fn check_member(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
-        let (from, metadata) = (self.check_secret(caller)?, caller.metadata);
-        if hex(metadata, TO) != Some(self.0.id) {
-            return Err(Status::failed_precondition("this address is another node"));
-        }
+        let (from, metadata) = (self.check_recipient(caller)?, caller.metadata);
         let theirs =
             hex(metadata, CLUSTER).ok_or_else(|| Status::failed_precondition("no cluster id"))?;
         let ours = match self.0.peers.cluster.get() {
@@ -134,6 +140,11 @@ impl wire::peer_server::Peer for PeerService {
     async fn hello(&self, request: Request<wire::HelloRequest>) -> Answered<wire::HelloReply> {
         self.check_secret(Caller::of(&request))?;
         Ok(Response::new(self.0.hello_reply(request.into_inner()).await))
+    }
+
+    async fn ping(&self, request: Request<wire::PingRequest>) -> Answered<wire::PingReply> {
+        self.check_recipient(Caller::of(&request))?;
+        Ok(Response::new(wire::PingReply {}))
     }
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Answered<wire::VoteReply> {

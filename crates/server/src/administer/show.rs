@@ -90,8 +90,8 @@ pub(super) fn status(status: &Value) -> String {
     ] {
         out.push_str(&format!("{name:9} {}\n", text(&status[key])));
     }
-    let header =
-        ["id", "peer", "http", "role", "reachable", "log", "lag", "release"].map(str::to_owned);
+    let header = ["id", "peer", "http", "role", "reachable", "log", "lag", "rtt", "release"]
+        .map(str::to_owned);
     let last = status["lastIndex"].as_u64();
     let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
     let mut rows = vec![header.to_vec()];
@@ -107,6 +107,7 @@ pub(super) fn status(status: &Value) -> String {
             reachable.to_owned(),
             text(&member["matchingIndex"]),
             lag.unwrap_or_else(|| "-".to_owned()),
+            member["roundTripMs"].as_f64().map_or("-".to_owned(), |ms| format!("{ms:.1} ms")),
             text(&member["release"]),
         ]
     }));

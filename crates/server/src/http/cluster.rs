@@ -278,6 +278,8 @@ struct MemberBody {
     role: &'static str,
     is_voter: bool,
     is_reachable: bool,
+    /// Measured by the node that responds.
+    round_trip_ms: Option<f64>,
     matching_index: Option<u64>,
     waits: Option<String>,
     release: Option<String>,
@@ -308,6 +310,7 @@ fn describe(status: &Status) -> ClusterStatus {
         },
         is_voter: it.is_voter,
         is_reachable: it.is_reachable,
+        round_trip_ms: it.round_trip.map(|time| (time.as_secs_f64() * 1e6).round() / 1e3),
         matching_index: it.matching_index,
         waits: it.waits.clone(),
         release: it.release.clone(),

@@ -237,6 +237,7 @@ mod tests {
                     member: member(id),
                     is_voter: true,
                     is_reachable: true,
+                    round_trip: None,
                     matching_index: None,
                     waits: None,
                     release: None,

@@ -1,0 +1,78 @@
+//! The leader's heartbeats: their pace, and their suspension after the loss of the quorum.
+//!
+//! A follower that receives heartbeats refuses to vote. A leader that has lost its quorum but still
+//! reaches some followers, in a partial partition or over a slow link, would therefore block every
+//! election. Such a leader suspends its heartbeats periodically.
+//!
+//! openraft's `quorum_loss_probe_interval` does the same, but from the moment that the lease
+//! expires. That would turn every stall of the leader longer than the lease into an election.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::inner::Inner;
+
+// The following are multiples of `raft_election_max`.
+
+/// Time without a quorum before the first suspension. By then, every follower that receives no
+/// heartbeats has started an election.
+const GRACE: u128 = 2;
+/// Length of a suspension: a follower's lease, its election timeout, and the election.
+const SUSPENDED: u128 = 3;
+/// Time between two suspensions, in which the leader can regain its quorum.
+const RESUMED: u128 = 1;
+
+fn is_suspended(without_quorum: Duration, election_max: Duration) -> bool {
+    let periods = without_quorum.as_millis() / election_max.as_millis().max(1);
+    periods.checked_sub(GRACE).is_some_and(|periods| periods % (SUSPENDED + RESUMED) < SUSPENDED)
+}
+
+impl Inner {
+    /// Sends a heartbeat every `raft_heartbeat` while this node leads. Runs until the node stops.
+    pub(crate) async fn send_heartbeats(self: Arc<Self>) {
+        self.stop.run_until_cancelled(self.heartbeat_loop()).await;
+    }
+
+    async fn heartbeat_loop(&self) {
+        let timing = self.timing();
+        let mut ticks = interval(timing.heartbeat);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut last_progress, mut since) = (None, Instant::now());
+        loop {
+            ticks.tick().await;
+            let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+            let progress = self.leader_term().map(|term| (term, acknowledged));
+            // A leader that reaches no voter blocks no election, and should resume as soon as it can.
+            if progress.is_none() || progress != last_progress || !self.reaches_any_voter() {
+                (last_progress, since) = (progress, Instant::now());
+            }
+            self.control.suspend_heartbeats(is_suspended(since.elapsed(), timing.election_max));
+            // Without a majority, openraft's own slower heartbeats suffice. Its core may be blocked
+            // on the disk, and triggers would then pile up in its queue.
+            let is_due = progress.is_some() && self.has_majority();
+            if is_due && self.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn reaches_any_voter(&self) -> bool {
+        let Self { peers, .. } = self;
+        peers.membership().voter_ids().any(|id| peers.round_trips.get(id).is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heartbeats_are_suspended_periodically_after_grace_period() {
+        let election_max = Duration::from_millis(800);
+        let periods = (0..10).filter(|periods| is_suspended(election_max * *periods, election_max));
+        assert_eq!(periods.collect::<Vec<u32>>(), [2, 3, 4, 6, 7, 8]);
+    }
+}

@@ -1,0 +1,149 @@
+//! Measures the round-trip time to each peer, and detects when it is too long for the Raft timeouts.
+//!
+//! The pings also keep the control connections open, so that an election needs no handshake.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::inner::Inner;
+use crate::peer::wire;
+use crate::problem::{Problem, listed};
+use crate::timing::Timing;
+use crate::types::NodeId;
+
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Added to the connect timeout. Generous, so that a slow peer is not reported as unreachable.
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Another voter that responds to pings.
+struct MeasuredVoter {
+    address: String,
+    round_trip: Duration,
+}
+
+/// Returns an alarm if a quorum of `voters` responds, but only when counting voters that are too far
+/// away. This node is one of the voters.
+fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option<Problem> {
+    let limit = timing.max_round_trip();
+    let far: Vec<_> = measured.iter().filter(|voter| voter.round_trip > limit).collect();
+    let (responding, quorum) = (measured.len() + 1, voters / 2 + 1);
+    if responding < quorum || responding - far.len() >= quorum {
+        return None;
+    }
+    let longest = far.iter().map(|voter| voter.round_trip).max()?;
+    let election_min = (longest * 2).max(timing.election_min).as_millis().next_multiple_of(100);
+    let far: Vec<_> = far
+        .iter()
+        .map(|it| format!("{} ms to {}", it.round_trip.as_millis(), it.address))
+        .collect();
+    Some(Problem::new(
+        format!(
+            "network latency is too high for this node to be the leader, and writes fail if that \
+             applies to every voter (the round trip is {}; the election timeouts allow {} ms)",
+            listed(&far),
+            limit.as_millis()
+        ),
+        format!(
+            "reduce the latency, or set raft_election_min to {election_min}ms and \
+             raft_election_max to {}ms on every node",
+            election_min * 2
+        ),
+    ))
+}
+
+impl Inner {
+    /// Runs one ping task for each other member, until the node stops.
+    pub(crate) async fn measure_round_trips(self: Arc<Self>) {
+        let mut metrics = self.raft.server_metrics();
+        let mut tasks = BTreeMap::new();
+        loop {
+            let others: Vec<_> = self.peers.others().into_iter().map(|(id, ..)| id).collect();
+            tasks.retain(|id, _| others.contains(id));
+            for id in others {
+                tasks.entry(id).or_insert_with(|| {
+                    let (inner, stop) = (Arc::clone(&self), self.stop.child_token());
+                    let cancel = stop.clone().drop_guard();
+                    let ping = async move {
+                        stop.run_until_cancelled(inner.ping_loop(id)).await;
+                        inner.peers.round_trips.forget(id);
+                        inner.control.forget(id);
+                    };
+                    self.host().spawn(&self.tasks, &tokio::runtime::Handle::current(), ping);
+                    cancel
+                });
+            }
+            if !matches!(self.stop.run_until_cancelled(metrics.changed()).await, Some(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    async fn ping_loop(&self, id: NodeId) {
+        let mut is_connected = false;
+        loop {
+            let sample = self.ping(id).await;
+            let was_connected = std::mem::replace(&mut is_connected, sample.is_some());
+            match sample {
+                // The first ping includes the handshakes.
+                Some(_) if !was_connected => continue,
+                Some(sample) => self.peers.round_trips.record(id, sample),
+                None => self.peers.round_trips.forget(id),
+            }
+            sleep(PING_INTERVAL).await;
+        }
+    }
+
+    async fn ping(&self, id: NodeId) -> Option<Duration> {
+        let address = self.peers.address_of(id, &self.peers.membership().get_node(&id)?.peer);
+        let mut client = self.control.client(id, &address).ok()?;
+        let (sent, limit) = (Instant::now(), self.timing().connect_timeout() + PING_TIMEOUT);
+        let response = timeout(limit, client.ping(wire::PingRequest {})).await.ok()?;
+        // An earlier release has no such RPC, but its rejection takes one round trip too.
+        let has_responded = response.err().is_none_or(|it| it.code() == tonic::Code::Unimplemented);
+        has_responded.then(|| sent.elapsed())
+    }
+
+    /// Returns an alarm if network latency keeps this voter from leading.
+    pub(crate) fn latency_problem(&self) -> Option<Problem> {
+        let mut voters = self.peers.members();
+        voters.retain(|(.., is_voter)| *is_voter);
+        voters.iter().find(|(id, ..)| *id == self.id)?;
+        let measured = voters.iter().filter_map(|(id, member, _)| {
+            let round_trip = self.peers.round_trips.get(*id)?;
+            Some(MeasuredVoter { address: self.peers.address_of(*id, &member.peer), round_trip })
+        });
+        diagnose(&measured.collect::<Vec<_>>(), voters.len(), self.timing())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn alarm(round_trips: &[u64], voters: usize) -> Option<String> {
+        let [heartbeat, election_min, election_max] = [100, 400, 800].map(Duration::from_millis);
+        let voter = |ms: &u64| MeasuredVoter {
+            address: "a:1".to_owned(),
+            round_trip: Duration::from_millis(*ms),
+        };
+        let measured: Vec<_> = round_trips.iter().map(voter).collect();
+        let problem = diagnose(&measured, voters, Timing { heartbeat, election_min, election_max });
+        problem.map(|problem| problem.to_string())
+    }
+
+    #[test]
+    fn alarm_is_raised_only_when_quorum_needs_far_voter() {
+        assert_eq!(alarm(&[250, 250], 3), None);
+        assert_eq!(alarm(&[1, 600], 3), None);
+        assert_eq!(alarm(&[600], 5), None, "the quorum is lost regardless of latency");
+        assert_eq!(alarm(&[], 1), None);
+        assert!(alarm(&[1, 600, 600], 5).is_some());
+        let text = alarm(&[600], 3).unwrap();
+        assert!(text.contains("600 ms to a:1; the election timeouts allow 334 ms"), "{text}");
+        assert!(text.contains("raft_election_min to 1200ms and raft_election_max to 2400ms"));
+    }
+}

@@ -1,0 +1,68 @@
+//! One long-lived connection to each peer for votes, heartbeats, leadership transfers and pings.
+//!
+//! openraft creates a client for every vote request and allows it `raft_election_min`. A new
+//! connection would spend two of its three round trips on the TCP and TLS handshakes.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use super::{Client, Credentials, client};
+use crate::types::NodeId;
+
+/// A client, with the address and cluster ID that it was created for.
+#[derive(Debug)]
+struct Cached {
+    address: String,
+    cluster: Option<u64>,
+    client: Client,
+}
+
+/// The control connections of this node.
+#[derive(Debug)]
+pub(crate) struct Control {
+    credentials: Credentials,
+    cluster: Arc<OnceLock<u64>>,
+    clients: Mutex<BTreeMap<NodeId, Cached>>,
+    are_heartbeats_suspended: AtomicBool,
+}
+
+impl Control {
+    pub(super) fn new(credentials: Credentials, cluster: Arc<OnceLock<u64>>) -> Self {
+        let (clients, are_heartbeats_suspended) = Default::default();
+        Self { credentials, cluster, clients, are_heartbeats_suspended }
+    }
+
+    /// Returns the client of a peer, replacing it if the peer has moved.
+    pub(crate) fn client(
+        &self,
+        id: NodeId,
+        address: &str,
+    ) -> Result<Client, tonic::transport::Error> {
+        let cluster = self.cluster.get().copied();
+        let mut clients = self.clients.lock();
+        let cached = clients.get(&id).filter(|it| it.address == address && it.cluster == cluster);
+        if let Some(cached) = cached {
+            return Ok(cached.client.clone());
+        }
+        let client = client(address, &self.credentials, cluster, Some(id))?;
+        clients.insert(id, Cached { address: address.to_owned(), cluster, client: client.clone() });
+        Ok(client)
+    }
+
+    /// Closes the connection to a removed member.
+    pub(crate) fn forget(&self, id: NodeId) {
+        self.clients.lock().remove(&id);
+    }
+
+    /// Suspends or resumes all heartbeats, including those that linearizable reads trigger.
+    pub(crate) fn suspend_heartbeats(&self, is_suspended: bool) {
+        self.are_heartbeats_suspended.store(is_suspended, Ordering::Relaxed);
+    }
+
+    pub(super) fn are_heartbeats_suspended(&self) -> bool {
+        self.are_heartbeats_suspended.load(Ordering::Relaxed)
+    }
+}

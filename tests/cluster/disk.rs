@@ -350,7 +350,7 @@ int fsync(int fd) { return fault() ? -1 : (int)syscall(SYS_fsync, fd); }
 "#;
 
 /// Starts the nodes with the library; gives the file by which each node's fsync is told what to do.
-async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<PathBuf>, Cluster)> {
+pub(crate) async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<PathBuf>, Cluster)> {
     let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
     fs::write(&source, SHIM).unwrap();
     let mut cc = Command::new("cc");

@@ -23,3 +23,13 @@ fn what_a_snapshot_contradicts_stays_away_when_the_power_goes() {
 fn lost_disks_are_replaced_and_nothing_is_lost() {
     check(seeds_of(Fault::LostDisk), false);
 }
+
+#[test]
+fn lock_lasts_its_ttl_when_paused_node_returns_after_outage() {
+    check(seeds_of(Fault::PausedOutage), false);
+}
+
+#[test]
+fn connected_majority_elects_leader_in_partial_partition() {
+    check(seeds_of(Fault::PartialPartition), false);
+}

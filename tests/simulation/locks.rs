@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// A client waits so much longer than the deadline it gave: the node may be paused.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Times in the state are whole milliseconds.
-const ROUNDING: Duration = Duration::from_millis(2);
+pub(crate) const ROUNDING: Duration = Duration::from_millis(2);
 
 /// A lock that a client was told to have.
 #[derive(Debug, Clone, Copy)]
@@ -56,7 +56,12 @@ impl Locks {
 }
 
 /// Takes a lock at a node if nobody has it; `None` when the outcome is not known.
-async fn acquire(world: &Arc<World>, home: usize, name: &str, lifetime: Duration) -> Option<Reply> {
+pub(crate) async fn acquire(
+    world: &Arc<World>,
+    home: usize,
+    name: &str,
+    lifetime: Duration,
+) -> Option<Reply> {
     let node = world.running(home)?.node;
     let lifetime_ms = u64::try_from(lifetime.as_millis()).ok();
     let fate = Fate::Put { value: Bytes::new(), lifetime_ms };

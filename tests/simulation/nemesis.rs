@@ -1,6 +1,7 @@
 //! Faults, as the plan draws them: each is put in, lasts for a while and is taken out again.
 
 mod disks;
+mod leaders;
 mod members;
 
 use std::os::unix::fs::MetadataExt;
@@ -16,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use self::disks::{full_leader, overrule};
+use self::leaders::{partial_partition, paused_outage};
 use self::members::{administer, replace};
 use crate::disk::{Loss, flip};
 use crate::network::Link;
@@ -137,6 +139,8 @@ async fn put(world: Arc<World>, fault: Fault, mut random: Random) {
         Fault::BitFlip => bit_flip(&world, index, random).await,
         Fault::FullLeader => full_leader(&world).await,
         Fault::Overruled => overrule(&world, random).await,
+        Fault::PausedOutage => paused_outage(&world, index, random).await,
+        Fault::PartialPartition => partial_partition(&world).await,
         Fault::LostDisk => replace(&world, index, random).await,
         Fault::Transfer => drop(administer(&world, index, Change::Transfer { to: None }).await),
     }

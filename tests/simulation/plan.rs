@@ -55,6 +55,10 @@ pub(crate) enum Fault {
     LostDisk,
     /// An operator has another node lead.
     Transfer,
+    /// One node is paused while the others restart after an outage, and then resumes.
+    PausedOutage,
+    /// Of five voters, one is down and the leader reaches only one follower.
+    PartialPartition,
 }
 
 /// Those that come together, as a seed draws them.
@@ -82,7 +86,7 @@ const ALL: [Fault; 18] = [
 /// Seeds from here on have a crowd of instances.
 pub(crate) const CROWDED: u64 = 1 << 32;
 /// Seeds from here on have these faults and no others.
-const CHOSEN: [(u64, &[Fault]); 4] = [
+const CHOSEN: [(u64, &[Fault]); 6] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -90,6 +94,8 @@ const CHOSEN: [(u64, &[Fault]); 4] = [
         4 << 33,
         &[Fault::LostDisk, Fault::Transfer, Fault::Crash, Fault::PowerLoss, Fault::Partition],
     ),
+    (5 << 33, &[Fault::PausedOutage]),
+    (6 << 33, &[Fault::PartialPartition]),
 ];
 
 /// Seeds that were chosen for this fault.
@@ -130,8 +136,9 @@ impl Plan {
             faults = chosen.to_vec();
         }
         let least = random.within(100..1500);
+        let needs_five = faults.contains(&Fault::PartialPartition);
         Self {
-            nodes: if random.per_mille(250) { 5 } else { 3 },
+            nodes: if random.per_mille(250) || needs_five { 5 } else { 3 },
             keys: random.count(3..7),
             writers: random.count(3..6),
             readers: random.count(2..5),

@@ -6,8 +6,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::files::LOST_AND_FOUND;
-use quorate_core::removal::is_discarded;
 use quorate_core::store::disk::Disk;
 use rustix::fs::{Access, access};
 
@@ -84,7 +82,8 @@ pub(crate) fn set_aside(
 /// node keeps using that disk.
 fn move_entry(path: &Path, aside: &Path, name: &str) -> io::Result<()> {
     use io::ErrorKind::{CrossesDevices, ResourceBusy};
-    if path.is_symlink() && path.is_dir() {
+    // A link in `aside` is left by an interrupted earlier attempt on a mount point.
+    if path.is_dir() && (path.is_symlink() || aside.join(name).is_symlink()) {
         return move_contents(path, aside, name);
     }
     match fs::rename(path, aside.join(name)) {
@@ -95,7 +94,17 @@ fn move_entry(path: &Path, aside: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-/// Moves a directory's contents into a subdirectory on the same file system, which needs no free
+/// Returns whether a node writes a file with this name in `raft/`, `snapshot/` or `audit/`.
+fn is_data_file(name: &OsStr) -> bool {
+    let Some((stem, extension)) = name.to_str().and_then(|name| name.rsplit_once('.')) else {
+        return name == "LOCK";
+    };
+    let numbers = stem.strip_prefix("incoming").unwrap_or(stem);
+    matches!(extension, "seg" | "snap" | "part" | "tmp" | "jsonl")
+        && numbers.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
+}
+
+/// Moves the node's files in a directory into a subdirectory on the same file system, which needs no free
 /// space for a copy. A link from `aside` keeps that a complete data directory.
 fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
     let aside_name = aside.file_name().ok_or(io::ErrorKind::InvalidInput)?;
@@ -103,7 +112,7 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
     fs::create_dir_all(&target)?;
     for entry in fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()? {
         let (path, name) = (entry.path(), entry.file_name());
-        if name != LOST_AND_FOUND && !is_given_up(&name) && !is_discarded(&path) {
+        if is_data_file(&name) {
             fs::rename(path, target.join(name))?;
         }
     }
@@ -119,7 +128,27 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_core::files::LOST_AND_FOUND;
+
     use super::*;
+
+    #[test]
+    fn set_aside_resumes_on_mount_point_and_leaves_operator_files() {
+        let home = tempfile::tempdir().unwrap();
+        let (audit, aside) = (home.path().join("audit"), home.path().join("given-up.1"));
+        fs::create_dir_all(audit.join("given-up.1")).unwrap();
+        fs::create_dir(&aside).unwrap();
+        std::os::unix::fs::symlink("../audit/given-up.1", aside.join("audit")).unwrap();
+        let own =
+            ["0001.jsonl", "0001.seg", "01-02.snap", "incoming.part", "incoming-1.tmp", "LOCK"];
+        let foreign = ["server.log", "archive.jsonl", "cluster-secret"];
+        for name in own.iter().chain(&foreign) {
+            fs::write(audit.join(name), "").unwrap();
+        }
+        set_aside(home.path(), &aside, SecretSource::Generated).unwrap();
+        assert!(own.iter().all(|name| aside.join("audit").join(name).exists()));
+        assert!(foreign.iter().all(|name| audit.join(name).exists()));
+    }
 
     #[test]
     fn set_aside_moves_secret_only_when_generated() {

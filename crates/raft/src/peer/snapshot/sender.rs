@@ -32,9 +32,10 @@ const PART_LIMIT: Duration = Duration::from_secs(30);
 /// Pause before a part is sent again, doubled each time up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Bounds of the pause after the peer reports a full disk. The peer then discards what it has
-/// received, so the pause lasts as long as that took to send. A peer that rejects the first part
-/// costs almost nothing to ask, and the next write may need it for a quorum.
+/// Bounds of the pause after the peer reports a full disk. The pause is normally the shortest,
+/// because the next write may need the peer for a quorum, and a peer without space rejects the first
+/// part. Earlier releases instead accept parts until the disk is full and then discard them. When
+/// that happens repeatedly, the pause lasts as long as the discarded parts took to send.
 const MIN_FULL_PAUSE: Duration = Duration::from_millis(250);
 const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 
@@ -73,7 +74,7 @@ impl<'a> Sender<'a> {
         mut put: impl FnMut(wire::SnapshotPut) -> Put,
     ) -> Result<Vote, Status> {
         let (mut moved, mut pause) = (Instant::now(), FIRST_PAUSE);
-        let mut transfer_time = Duration::ZERO;
+        let (mut transfer_time, mut has_discarded) = (Duration::ZERO, false);
         loop {
             if self.hold.is_outrun() {
                 return Err(Status::aborted("the log has left this snapshot behind"));
@@ -103,8 +104,10 @@ impl<'a> Sender<'a> {
                     tracing::debug!(%status, held = self.held.bytes, "a part of a snapshot is lost");
                     self.is_sure = false;
                     if status.code() == Code::ResourceExhausted {
-                        pause = std::mem::take(&mut transfer_time)
+                        let wasted = std::mem::take(&mut transfer_time);
+                        pause = if has_discarded { wasted } else { Duration::ZERO }
                             .clamp(MIN_FULL_PAUSE, MAX_FULL_PAUSE);
+                        has_discarded |= !wasted.is_zero();
                     }
                     self.part_bytes = (self.part_bytes / 2).max(LEAST_BYTES);
                     status

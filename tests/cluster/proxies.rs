@@ -134,13 +134,13 @@ async fn publish_is_audited_with_peer_address_without_trusted_proxies() {
 
 #[tokio::test]
 async fn forwarded_request_cannot_direct_udp_pushes_elsewhere() {
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client(0);
+    let cluster = Cluster::alone(&Options::default().with("--trusted-proxies", "127.0.0.1")).await;
+    let client = cluster.client(0).calling_from(Ipv4Addr::LOCALHOST);
     let socket = tokio::net::UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 9), 0)).await.unwrap();
     let port = socket.local_addr().unwrap().port();
     let agent = ("User-Agent", "Nacos-Java-Client:v1.4.1");
     for (service, headers) in
-        [("forwarded", &[agent, ("X-Forwarded-For", "192.0.2.7")][..]), ("direct", &[agent])]
+        [("forwarded", &[agent, ("X-Forwarded-For", "127.0.0.9")][..]), ("direct", &[agent])]
     {
         let path = format!(
             "/nacos/v1/ns/instance/list?serviceName={service}&clientIP=127.0.0.9&udpPort={port}"

@@ -87,7 +87,7 @@ fn subscribe_over_udp(
     let is_of_1x = is_of_1x(request);
     // A forwarded request is not local, so it may not direct pushes to another address.
     let is_judged = request.client.caller.is_judged() || is_forwarded(headers);
-    let peer = request.client.address;
+    let peer = request.client.peer;
     let asker = UdpClient { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
     let is_told = request.app.naming.subscribe_udp(key, &asker, &filter.clusters);
     tracing::trace!(service = %**key, %ip, port, agent, is_told, "asked over UDP");

@@ -176,6 +176,12 @@ impl Directory {
                     Ok(groups) => {
                         failures = 0;
                         self.tokens.update(subject, groups.as_ref());
+                        if let (TokenSubject::Name(name), None) = (subject, groups) {
+                            // A cached login would otherwise succeed and return a revoked token.
+                            self.cache.lock().retain(|_, (_, user)| {
+                                user.as_ref().is_none_or(|user| user.name != *name)
+                            });
+                        }
                     }
                     // One user's failure must not keep the others from being rechecked.
                     Err(error) if failures < MAX_FAILURES => {

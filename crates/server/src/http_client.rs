@@ -24,7 +24,6 @@ pub(crate) use reqwest::Url;
 
 pub(crate) use self::error::HttpError;
 pub(crate) use self::proxy::{ProxySettings, is_loopback};
-use crate::tls::files::trust;
 
 /// Web application firewalls commonly block requests that have no `User-Agent`.
 const USER_AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
@@ -67,7 +66,7 @@ pub(crate) struct HttpClient {
 }
 
 impl HttpClient {
-    /// Creates a client. May block to read the system trust store.
+    /// Creates a client.
     ///
     /// # Errors
     /// [`HttpError::Setup`] if TLS cannot be configured.
@@ -79,7 +78,6 @@ impl HttpClient {
         let HttpClientOptions { tls, proxies, connect_timeout } = options;
         let tls = match tls {
             Some(tls) => tls,
-            None if proxies.has_tls_proxy() => trust(&[]).map_err(HttpError::Setup)?,
             // Reading the system trust store would slow down every command and readiness probe.
             None => without_roots().map_err(|error| HttpError::Setup(error.to_string()))?,
         };

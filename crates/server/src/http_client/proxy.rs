@@ -1,6 +1,7 @@
-//! Proxy selection from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+//! Proxy selection from `HTTPS_PROXY` and `NO_PROXY`. Plain HTTP never uses a proxy, because the proxy
+//! could read the passwords and tokens in it.
 //!
-//! The rules follow Go's `http.ProxyFromEnvironment`, which operators know from Kubernetes. The
+//! The other rules follow Go's `http.ProxyFromEnvironment`, which operators know from Kubernetes. The
 //! selection built into reqwest differs: it sends loopback requests to the proxy, ignores a malformed
 //! proxy URL, and supports neither ports nor `*` for IP addresses in `NO_PROXY`.
 
@@ -14,7 +15,6 @@ use super::error::HttpError;
 /// The proxies to use. The default value connects directly to every host.
 #[derive(Default)]
 pub(crate) struct ProxySettings {
-    http: Option<Result<Url, HttpError>>,
     https: Option<Result<Url, HttpError>>,
     exclusions: Vec<ProxyExclusion>,
 }
@@ -53,15 +53,9 @@ impl ProxySettings {
         let (_, excluded) = first(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         let excluded = excluded.split([',', ' ']).filter(|entry| !entry.is_empty());
         Self {
-            http: proxy(["HTTP_PROXY", "http_proxy"]),
             https: proxy(["HTTPS_PROXY", "https_proxy"]),
             exclusions: excluded.map(ProxyExclusion::parse).collect(),
         }
-    }
-
-    /// Returns true if `http://` requests go to a proxy that is itself reached over TLS.
-    pub(super) fn has_tls_proxy(&self) -> bool {
-        matches!(&self.http, Some(Ok(proxy)) if proxy.scheme() == "https")
     }
 
     /// Returns the proxy for `url`, or `None` to connect directly.
@@ -74,8 +68,8 @@ impl ProxySettings {
         if is_local || self.exclusions.iter().any(|exclusion| exclusion.matches(url)) {
             return Ok(None);
         }
-        let proxy = if url.scheme() == "https" { &self.https } else { &self.http };
-        proxy.as_ref().map(|proxy| proxy.as_ref().map_err(Clone::clone)).transpose()
+        let proxy = self.https.as_ref().filter(|_| url.scheme() == "https");
+        proxy.map(|proxy| proxy.as_ref().map_err(Clone::clone)).transpose()
     }
 }
 
@@ -149,17 +143,15 @@ mod tests {
     }
 
     #[test]
-    fn select_uses_variable_of_scheme() {
+    fn select_uses_proxy_only_for_https() {
         let variables = [
             ("HTTPS_PROXY", "https://upper.test"),
             ("https_proxy", "http://lower.test"),
-            ("HTTP_PROXY", ""),
             ("http_proxy", "plain.test:3128"),
         ];
         let proxy = |url| select(&variables, url).unwrap().unwrap();
         assert_eq!(proxy("https://a.test"), "https://upper.test/");
-        assert_eq!(proxy("http://a.test"), "http://plain.test:3128/");
-        assert_eq!(select(&variables[..1], "http://a.test"), Ok(None));
+        assert_eq!(select(&variables, "http://a.test"), Ok(None));
     }
 
     #[test]
@@ -172,7 +164,7 @@ mod tests {
                 assert_eq!(select(&variables, &format!("{scheme}://{host}:1")), Ok(None), "{host}");
             }
         }
-        assert!(select(&variables, "http://localhost.test").unwrap().is_some());
+        assert!(select(&variables, "https://localhost.test").unwrap().is_some());
     }
 
     #[test]

@@ -50,26 +50,22 @@ async fn respond(listener: &TcpListener, response: &str) -> (String, TcpStream) 
 }
 
 #[tokio::test]
-async fn send_uses_http_proxy_with_credentials() {
+async fn send_tunnels_through_proxy_with_credentials() {
     let (proxy, port) = listen().await;
-    let client = client(&[("HTTP_PROXY", &format!("http://ada:p%40ss@127.0.0.1:{port}"))]);
+    let client = client(&[("HTTPS_PROXY", &format!("http://ada:p%40ss@127.0.0.1:{port}"))]);
+    let denied = "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
     let (response, (request, _)) =
-        tokio::join!(client.send(post("http://node.test:80/a?b")), respond(&proxy, EMPTY));
-    assert_eq!(response.unwrap().status(), 200);
-    assert!(request.starts_with("POST http://node.test/a?b HTTP/1.1\r\n"), "{request}");
-    for header in [
-        "host: node.test",
-        "proxy-authorization: Basic YWRhOnBAc3M=",
-        &format!("user-agent: quorate/{}", env!("CARGO_PKG_VERSION")),
-    ] {
-        assert!(request.lines().any(|line| line == header), "{header}: {request}");
-    }
+        tokio::join!(client.send(post("https://node.test/a?b")), respond(&proxy, denied));
+    assert!(response.unwrap_err().is_unsent());
+    assert!(request.starts_with("CONNECT node.test:443 HTTP/1.1\r\n"), "{request}");
+    assert!(request.contains(": Basic YWRhOnBAc3M=\r\n"), "{request}");
 }
 
 #[tokio::test]
-async fn send_bypasses_proxy_for_loopback_and_no_proxy_hosts() {
+async fn send_bypasses_proxy_for_plain_http() {
     let ((server, port), (_reserved, proxy)) = (listen().await, closed_port());
-    let client = client(&[("HTTP_PROXY", &proxy.to_string()), ("NO_PROXY", "node.test")]);
+    let proxy = proxy.to_string();
+    let client = client(&[("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)]);
     for host in ["127.0.0.1", "localhost", "node.test"] {
         let request = post(&format!("http://{host}:{port}/"));
         let (response, _) = tokio::join!(client.send(request), respond(&server, EMPTY));

@@ -146,11 +146,11 @@ async fn entra_login_failures_name_their_cause() {
 }
 
 #[tokio::test]
-async fn offline_access_is_requested_only_where_supported() {
+async fn issuer_add_warns_when_offline_access_is_not_listed() {
     let guarded = Guarded::start(1).await;
     let google = ["openid", "email", "profile"];
     for (name, supported, flags, scope, has_warning) in [
-        ("unlisted", &google[..], "", "openid+profile+email", true),
+        ("unlisted", &google[..], "", "openid+profile+email+offline_access", true),
         (
             "forced",
             &google,

@@ -68,7 +68,7 @@ async fn bootstrap(app: &App, first: FoundingSettings) {
     if app.access.is_reachable() && app.access.stance() == Stance::Open {
         tracing::warn!(
             "clients beyond this machine reach this node, and rights do not count: whoever reaches it may \
-             read and write everything; see docs/security.md"
+             read and write everything; see docs/security/authentication.md"
         );
     }
     let Some(path) = password_file else {

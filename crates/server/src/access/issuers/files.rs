@@ -157,7 +157,7 @@ impl IssuerFiles {
                 *self.trust.lock() =
                     Arc::new(ProviderTrust { authorities, client: OnceCell::new() });
                 self.trust_changed.notify_one();
-                tracing::info!(setting = CA_SETTING, "file reloaded");
+                tracing::info!(setting = CA_SETTING, "file reloaded; LDAP uses it after a restart");
             }
             Some(Err(fault)) => errors.push((CA_SETTING, fault.reason)),
             Some(Ok(_)) | None => {}

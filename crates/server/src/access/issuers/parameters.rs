@@ -42,10 +42,7 @@ pub(super) fn scope(about: &Discovery, entries: &[Issuer]) -> String {
     let groups = Some(GROUPS).filter(|_| needs_groups && !about.scopes_supported.is_empty());
     let defaults = ["profile", "email"].into_iter().chain(groups);
     let defaults = defaults.filter(|scope| !about.omits_scope(scope));
-    // Google rejects the whole request if it contains `offline_access`.
     let configured = entries.iter().flat_map(|entry| &entry.scopes).map(String::as_str);
-    let configured =
-        configured.filter(|scope| *scope != OFFLINE_ACCESS || !about.omits_scope(scope));
     let forced = entries.iter().filter_map(|entry| entry.auth_params.get(SCOPE));
     let forced = forced.flat_map(|scopes| scopes.split_whitespace());
     let mut scopes = vec!["openid"];

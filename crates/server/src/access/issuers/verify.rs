@@ -49,9 +49,8 @@ impl Access {
             && !has_offline_parameter(issuer)
         {
             warnings.push(
-                "the provider does not list the offline_access scope, so it is not requested; for Google, \
-                 use --auth-param access_type=offline --auth-param prompt=consent; to request it anyway, \
-                 use --auth-param scope=offline_access"
+                "the provider does not list the offline_access scope and may reject logins that request it; \
+                 for Google, replace the scope with --auth-param access_type=offline --auth-param prompt=consent"
                     .to_owned(),
             );
         }

@@ -15,6 +15,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::inner::Inner;
 
+/// A voter counts as reached for this long after its last response to a ping, which is sent once a
+/// second. Shorter than the default grace period, so a cut link never starts a suspension.
+const REACHED_WITHIN: Duration = Duration::from_millis(1400);
+
 // The following are multiples of `raft_election_max`.
 
 /// Time without a quorum before the first suspension. By then, every follower that receives no
@@ -61,7 +65,7 @@ impl Inner {
 
     fn reaches_any_voter(&self) -> bool {
         let Self { peers, .. } = self;
-        peers.membership().voter_ids().any(|id| peers.round_trips.get(id).is_some())
+        peers.membership().voter_ids().any(|id| peers.round_trips.has_responded(id, REACHED_WITHIN))
     }
 }
 

@@ -118,6 +118,7 @@ struct NewsIndex {
 
 impl NewsIndex {
     fn note(&mut self, thing: Thing, now: u64) {
+        self.reset_if_ahead(now);
         // Each change has a number of its own.
         self.last = now.max(self.last + 1);
         if let Some(before) = self.numbers.insert(thing.clone(), self.last) {
@@ -134,8 +135,17 @@ impl NewsIndex {
 
     /// Time passes: whoever looks now has heard up to here, and what comes has a larger number.
     fn pass(&mut self, now: u64) -> u64 {
+        self.reset_if_ahead(now);
         self.last = self.last.max(now);
         self.last
+    }
+
+    /// Restarts the numbering after steady time was set back. A cursor that stayed ahead would make
+    /// another node skip changes.
+    fn reset_if_ahead(&mut self, now: u64) {
+        if now.saturating_add(SKEW) < self.last {
+            *self = Self { last: now, forgotten: now, ..Self::default() };
+        }
     }
 
     /// Number of the last change.
@@ -375,6 +385,14 @@ mod tests {
         let mut told = UnheardNews::nothing(heard);
         noted.tell(after, &Caller::anybody(), &mut told);
         (told.services.iter().map(|key| key.name().to_owned()).collect(), told.again.len())
+    }
+
+    #[test]
+    fn cursor_follows_steady_time_when_it_is_set_back() {
+        let mut index = NewsIndex::default();
+        index.note(Thing::Members, 20 * SKEW);
+        assert_eq!(index.pass(20 * SKEW - 1), 20 * SKEW);
+        assert_eq!((index.pass(SKEW), index.forgotten), (SKEW, SKEW));
     }
 
     #[test]

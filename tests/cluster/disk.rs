@@ -137,20 +137,32 @@ async fn all_disks_full_refuses_writes_and_nothing_else() {
     .await;
     assert_eq!(refused.status, 503, "{refused:?}");
     assert_eq!(refused.header("Retry-After"), Some("1"));
-    wait_until("the refusal that names the disk", READY * 2, async || {
+    // Purging the log frees space, which lets a write through. The disks are then filled again.
+    wait_until("every node to report a full disk", READY * 2, async || {
         disks.iter().for_each(SmallDisk::fill);
-        let answer = all.client(0).try_publish(&Key::new("filler"), &filler).await.unwrap();
-        assert_ne!(answer.status, 200, "{answer:?}");
-        answer.text().starts_with("caused: disk full, data not published").then_some(())
+        for client in all.clients() {
+            let (response, took, late) =
+                timed(client.try_publish(&Key::new("filler"), &filler)).await;
+            let response = response.unwrap();
+            if !response.text().starts_with("caused: disk full, data not published") {
+                return None;
+            }
+            assert_eq!(response.status, 503);
+            // The write that first runs out of space may wait longer.
+            (took < Duration::from_secs(2) + late).then_some(())?;
+        }
+        Some(())
     })
     .await;
     let mut up_to_date = 0;
     for client in all.clients() {
-        assert_eq!(refused_at_once(&client, &filler).await.status, 503);
         assert_eq!(client.read(&key).await.as_deref(), Some("before"));
-        let read = client.get(&key, Read::Linearizable).await.unwrap();
-        assert_eq!(client.is_ready().await, read.status == 200, "{read:?}");
-        up_to_date += usize::from(read.status == 200);
+        // Readiness is a second request, and it follows the node's state with a delay.
+        let serves = wait_until("readiness that matches a linearizable read", READY, async || {
+            let serves = client.get(&key, Read::Linearizable).await.unwrap().status == 200;
+            (client.is_ready().await == serves).then_some(serves)
+        });
+        up_to_date += usize::from(serves.await);
     }
     // The last write may have had space on two disks only.
     assert!(up_to_date >= 2, "{up_to_date} nodes serve");

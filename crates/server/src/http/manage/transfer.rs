@@ -70,7 +70,10 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
             Trouble::Known(status, Code::SERVER, error.to_string())
         });
         let packed = packed?;
-        check_importable(app, &packed)?;
+        // An empty selection is a valid export, although import has no use for it.
+        if !found.is_empty() {
+            check_importable(app, &packed)?;
+        }
         // The contents themselves are not kept until it is sent.
         share.keep(packed.len());
         Ok((packed, share))

@@ -318,7 +318,7 @@ impl Inner {
             }
             // A transfer cannot be canceled, and stops writes until another node leads.
             self.await_metrics(|| !self.is_silent(to)).await;
-            if self.is_silent(to) && self.leads() {
+            if !self.responds(to, &members).await && self.leads() {
                 return ChangeOutcome::Refused(format!(
                     "{} does not respond to the leader: start it, or choose another voter",
                     name(to)
@@ -415,12 +415,7 @@ impl Inner {
         // A new leader has no responses yet.
         self.await_metrics(|| voters.iter().all(|id| self.silence(*id) != Duration::MAX)).await;
         let asked = voters.iter().map(|id| async move {
-            let member = members.membership().get_node(id)?;
-            let address = self.peers.address_of(*id, &member.peer);
-            let answers = *id == self.id
-                || (!self.is_silent(*id)
-                    && self.hello(&address).await.is_ok_and(|reply| reply.node_id == *id));
-            (!answers).then_some(*id)
+            (*id != self.id && !self.responds(*id, members).await).then_some(*id)
         });
         let silent: BTreeSet<_> =
             futures_util::future::join_all(asked).await.into_iter().flatten().collect();
@@ -433,6 +428,14 @@ impl Inner {
                 names(&silent)
             )
         })
+    }
+
+    /// Returns whether a member acknowledges this leader and responds to a hello now. Acknowledgments
+    /// alone would miss a member that has only just died.
+    async fn responds(&self, id: NodeId, members: &StoredMembership) -> bool {
+        let Some(member) = members.membership().get_node(&id) else { return false };
+        let address = self.peers.address_of(id, &member.peer);
+        !self.is_silent(id) && self.hello(&address).await.is_ok_and(|reply| reply.node_id == id)
     }
 
     /// Waits until Raft's metrics meet a condition, at most as long as a member may be silent.

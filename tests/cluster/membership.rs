@@ -1,5 +1,6 @@
 //! Changes of the members, by themselves and by an operator.
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use crate::disk::SmallDisk;
@@ -255,6 +256,10 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
     let mut all = Cluster::prepare(3, &Options::small_log()).await;
     // A disk that is slow is warned of, and this machine's may be.
     let _disks: Vec<_> = all.nodes().iter().map(|node| SmallDisk::mount(node.data())).collect();
+    for node in all.nodes().iter().filter(|node| node.data().exists()) {
+        // A new tmpfs is world-writable, which is worth a warning.
+        std::fs::set_permissions(node.data(), PermissionsExt::from_mode(0o700)).unwrap();
+    }
     for at in [1, 0] {
         all.node(at).start();
         all.nodes()[at].answering().await;

@@ -118,15 +118,8 @@ async fn refused_at_once(client: &Client, content: &str) -> Answer {
     refused
 }
 
-#[tokio::test]
-async fn all_disks_full_refuses_writes_and_nothing_else() {
-    let Some((disks, mut all)) = on_small_disks(&Options::small_log()).await else { return };
-    let key = Key::new("kept");
-    all.client(0).publish(&key, "before").await.acknowledged();
-    all.agree().await;
-    let leader = all.leader().await;
-    let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
-    let mut held = hold(all.client(first), &[Probe::of(&key, "before")]).await;
+/// Fills every disk, and waits until every node rejects writes at once.
+async fn fill_all(disks: &[SmallDisk], all: &Cluster) {
     // What is preallocated can still be written; the last of it comes to an end.
     let filler = "x".repeat(LARGE_BYTES);
     let refused = wait_until("a refused write", READY * 2, async || {
@@ -154,6 +147,37 @@ async fn all_disks_full_refuses_writes_and_nothing_else() {
         Some(())
     })
     .await;
+}
+
+/// Fills every disk without a change of leader, and returns the leader.
+///
+/// A node can take the space that its own cleanup frees, and then becomes the leader. That is a
+/// different scenario, in which not all disks are full, so the attempt is repeated.
+async fn fill_all_under_one_leader(disks: &[SmallDisk], all: &Cluster) -> usize {
+    for _ in 0..5 {
+        let leader = all.leader().await;
+        let term = all.agree().await.term;
+        fill_all(disks, all).await;
+        if all.client(leader).state().await.unwrap().term == term {
+            return leader;
+        }
+        disks.iter().for_each(SmallDisk::free);
+        wait_until("an acknowledged write", READY, async || {
+            all.client(0).publish(&Key::new("filler"), "x").await.is_acknowledged().then_some(())
+        })
+        .await;
+    }
+    panic!("the leader changed in every attempt");
+}
+
+#[tokio::test]
+async fn all_disks_full_refuses_writes_and_nothing_else() {
+    let Some((disks, mut all)) = on_small_disks(&Options::small_log()).await else { return };
+    let key = Key::new("kept");
+    all.client(0).publish(&key, "before").await.acknowledged();
+    let leader = fill_all_under_one_leader(&disks, &all).await;
+    let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut held = hold(all.client(first), &[Probe::of(&key, "before")]).await;
     let mut up_to_date = 0;
     for client in all.clients() {
         assert_eq!(client.read(&key).await.as_deref(), Some("before"));

@@ -10,7 +10,7 @@ use crate::harness::{Client, Cluster, READY, cluster, signal, timed, wait_until}
 const TTL: Duration = Duration::from_secs(8);
 /// Longer than `TTL`, so that a clock that counts the outage expires the lock at once.
 const OUTAGE: Duration = Duration::from_secs(9);
-/// How late a lock may expire, not counting scheduling delays.
+/// Maximum delay of a lock's expiry, not counting scheduling delays.
 const EXPIRY_SLACK: Duration = Duration::from_secs(3);
 /// Timestamps in the replicated state are whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);

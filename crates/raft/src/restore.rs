@@ -36,7 +36,7 @@ const MIN_CLOCK_MICROS: u64 = 1_735_689_600_000_000;
 /// The bump when the clock cannot be used: the amount that etcd's recovery guide suggests.
 const FALLBACK_BUMP: u64 = 1_000_000_000;
 
-/// How a restore raises the revision.
+/// The method by which a restore raises the revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RevisionBump {
     /// Raises it to this time in microseconds since 1970. A cluster commits fewer than a million

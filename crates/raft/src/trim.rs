@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::inner::Inner;
 
 const LOOK_EVERY: Duration = Duration::from_mins(1);
-/// How often the leader compares the history's size with its limit.
+/// Interval at which the leader compares the history's size with its limit.
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Records removed by one command: it is applied at one go.
 const AT_ONCE: u32 = 1000;

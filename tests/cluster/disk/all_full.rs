@@ -8,7 +8,7 @@ use crate::poll::{answer, hold};
 
 /// Fills every disk, and waits until every node rejects writes at once.
 async fn fill_all(disks: &[SmallDisk], all: &Cluster) {
-    // What is preallocated can still be written; the last of it comes to an end.
+    // Writes succeed until the preallocated segments are full.
     let filler = "x".repeat(LARGE_BYTES);
     let refused = wait_until("a refused write", READY * 2, async || {
         disks.iter().for_each(SmallDisk::fill);
@@ -78,7 +78,7 @@ async fn all_disks_full_refuses_writes_and_nothing_else() {
     }
     // The last write may have had space on two disks only.
     assert!(up_to_date >= 2, "{up_to_date} nodes serve");
-    // What the last segment has left is enough to elect another leader.
+    // The free space in the last segment is enough to elect another leader.
     all.node(leader).kill();
     all.leader().await;
     assert!(!held[0].is_finished(), "nothing has changed");

@@ -32,13 +32,13 @@ use crate::tls::explain_handshake_error;
 
 /// Time limit for all LDAP requests about one user. Nacos clients give up on a login after three seconds.
 const TIMEOUT: Duration = Duration::from_millis(2500);
-/// Maximum number of concurrent logins. Further clients are told to retry.
+/// Maximum number of concurrent logins. Further logins get a retryable error.
 const MAX_CONCURRENT_LOGINS: usize = 32;
 /// Consecutive failed lookups that a round of rechecks tolerates.
 const MAX_FAILURES: usize = 2;
 /// Maximum number of cached login results.
 const MAX_CACHED: usize = 20_000;
-/// How long a rejected login is cached.
+/// Cache lifetime of a rejected login.
 const REJECTION_TTL: Duration = Duration::from_mins(1);
 /// Bind result codes that reject the user (RFC 4511 section 4.1.9): `invalidCredentials`, and the
 /// `constraintViolation` and `unwillingToPerform` that 389 Directory Server returns for locked accounts.

@@ -129,7 +129,7 @@ impl AccessTask {
     }
 }
 
-/// Returns what an operator must know about running clients after a change that revokes login tokens.
+/// Returns the warning about running clients after a change that revokes login tokens.
 fn revocation_notice(change: &Value) -> Option<String> {
     const OLD_CLIENTS: &str = "Java clients older than 2.5 do not log in again after a 403. They recover at \
         their next scheduled login, within 10 minutes (within token_ttl if they last logged in to an earlier \

@@ -74,7 +74,7 @@ fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
     }
 }
 
-/// Identifies a file without PEM blocks and says how to convert it.
+/// Identifies a file without PEM blocks and explains how to convert it.
 fn other_format(bytes: &[u8]) -> &'static str {
     if parse_x509_certificate(bytes).is_ok() {
         return "it is a DER certificate; convert it with `openssl x509 -inform der -in FILE -out cert.pem`";

@@ -2,7 +2,7 @@
 //!
 //! `f` format, `h` header, then one entry for each row: `c` + group key text, `o` + origin id, `g` +
 //! group key text + 0x02 + name of the release, `n` + namespace, `v` + table +
-//! name of a cell. Zero bytes in text are escaped ([`text_key`]). History is beside (`past`).
+//! name of a cell. Zero bytes in text are escaped ([`text_key`]). History is stored in separate files (`past`).
 //! An entry's value is `tag | crc32c | row`, or, for a row over [`CHUNK_BYTES`],
 //! `tag | crc32c | length | chunks` with the row cut into the keys that follow it. The checksum
 //! covers key and row, and the header counts and sums all checksums: a row that is missing, stale

@@ -14,7 +14,7 @@ const LOCKOUT_FLAG: i64 = 0x10;
 /// Milliseconds from 1601, where Windows timestamps start, to 1970.
 const WINDOWS_EPOCH_MS: u64 = 11_644_473_600_000;
 
-/// Tells whether an attribute's value denies access at a time given in Unix milliseconds.
+/// Returns whether an attribute's value denies access at a time given in Unix milliseconds.
 type Denies = fn(&str, u64) -> bool;
 
 const RULES: [(&str, Denies); 8] = [

@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 
 use crate::config::file;
 
-/// How to reach the LDAP server and find users and groups in it.
+/// Connection and search settings for the LDAP server.
 #[derive(Debug, Clone)]
 pub(crate) struct DirectorySettings {
     /// An `ldaps://` URL, or an `ldap://` URL, which uses StartTLS unless the host is loopback.
@@ -28,7 +28,7 @@ pub(crate) struct DirectorySettings {
     pub(crate) user_attribute: String,
     /// The search base for groups.
     pub(crate) group_base: String,
-    /// How many levels of parent groups to follow.
+    /// Maximum depth of nested groups to resolve.
     pub(crate) nested_group_depth: usize,
     /// `None` searches anonymously.
     pub(crate) bind: Option<BindAccount>,

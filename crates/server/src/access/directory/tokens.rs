@@ -57,7 +57,7 @@ impl DirectoryClaims {
     }
 }
 
-/// How a token identifies its user.
+/// The identifier of a token's user.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TokenSubject {
     /// By the value of the user name attribute.

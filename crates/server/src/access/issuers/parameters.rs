@@ -64,13 +64,13 @@ pub(super) fn extra_parameters<'a>(
     all.filter(|(name, _)| *name != SCOPE).collect()
 }
 
-/// Returns true if the entry asks for a refresh token through an extra parameter.
+/// Returns true if the entry requests a refresh token through an extra parameter.
 pub(super) fn has_offline_parameter(entry: &Issuer) -> bool {
     entry.auth_params.get("access_type").is_some_and(|value| value == "offline")
         || entry.auth_params.get(SCOPE).is_some_and(|value| value.contains(OFFLINE_ACCESS))
 }
 
-/// Returns true if the operator asked for a refresh token in one of `entries`.
+/// Returns true if one of `entries` requests a refresh token.
 pub(super) fn wants_refresh_token(entries: &[Issuer]) -> bool {
     entries
         .iter()

@@ -112,6 +112,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "serde-saphyr",
             "serde_json",
             "similar",
+            "sqlparser",
             "subtle",
             "thiserror",
             "tikv-jemallocator",
@@ -130,7 +131,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Lines of a source file without a `Long file:` reason in its head.
+/// Maximum lines in a source file whose header gives no `Long file:` reason. Comment lines are not
+/// counted, so that the limit never discourages a clear explanation.
 const LONGEST_FILE_LINES: usize = 500;
 
 fn root() -> PathBuf {
@@ -203,7 +205,7 @@ fn assert_none(what: &str, findings: &[String]) {
 #[test]
 fn source_files_are_short_or_say_why_not() {
     let long = |file: &File| {
-        let lines = file.text.lines().count();
+        let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
         let excused = file.text.lines().take(20).any(|line| line.contains("Long file:"));
         (lines > LONGEST_FILE_LINES && !excused).then(|| format!("{}: {lines} lines", file.path))
     };

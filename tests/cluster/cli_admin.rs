@@ -1,0 +1,1 @@
+//! CLI conventions and the cluster and access commands.

@@ -1,0 +1,1 @@
+//! CLI commands for configurations, gray releases, services and namespaces.

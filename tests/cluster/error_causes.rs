@@ -1,0 +1,1 @@
+//! Server errors and warnings name their real cause.

@@ -1,0 +1,1 @@
+//! Import of files, directories and archives.

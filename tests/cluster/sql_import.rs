@@ -1,0 +1,1 @@
+//! Import of SQL files and table exports.

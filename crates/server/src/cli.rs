@@ -8,12 +8,13 @@ mod data;
 mod import;
 mod migrate;
 mod profile;
+mod serve;
 
 use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use clap_complete::Shell;
 
 use crate::administer::Administration;
@@ -21,7 +22,7 @@ use crate::administer::access::AccessTask;
 use crate::administer::backup::FileTask;
 use crate::administer::data::DataTask;
 use crate::administer::migrate::MigrateTask;
-use crate::config::settings::{self, SETTINGS, Setting, Settings};
+use crate::config::settings::{self, Setting, Settings};
 use crate::health::HealthQuestion;
 
 /// What the process was asked to do.
@@ -126,7 +127,7 @@ fn command() -> Command {
         .about("Configuration server: three nodes agree on every write, clients speak to any")
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(serve())
+        .subcommand(serve::command())
         .subcommand(health())
         .subcommands(data::commands())
         .subcommand(cluster::command())
@@ -135,41 +136,6 @@ fn command() -> Command {
         .subcommand(migrate::command())
         .subcommand(access::audit())
         .subcommands(cluster::file_commands())
-}
-
-fn serve() -> Command {
-    let config = Arg::new("config")
-        .long("config")
-        .value_name("FILE")
-        .help("TOML file of settings, under their keys [env: QUORATE_CONFIG] [default: none]");
-    Command::new("serve")
-        .about("Runs a node")
-        .after_help(
-            "Each setting is a flag, an environment variable and a key of the file (its flag \
-             with _ for -); a flag wins over the environment, the environment over the file.\n\
-             SIZE: a number of bytes, or with B, KiB, MiB, GiB. DURATION: a number with ms, s, \
-             m, h.",
-        )
-        .arg(config)
-        .args(SETTINGS.iter().map(flag))
-}
-
-fn flag(setting: &Setting) -> Arg {
-    let Setting { key, flag, env, value, default, help } = setting;
-    let argument = Arg::new(*key)
-        .long(*flag)
-        .aliases(setting.former_flag())
-        .allow_hyphen_values(false)
-        .help(format!("{help} [env: {env}] [default: {default}]"));
-    if value.is_empty() {
-        // `--switch` alone means true; a value needs `=`, so that it swallows no other word.
-        return argument
-            .value_name("BOOL")
-            .num_args(0..=1)
-            .require_equals(true)
-            .default_missing_value("true");
-    }
-    argument.value_name(*value).action(ArgAction::Set)
 }
 
 fn health() -> Command {
@@ -326,13 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn help_names_every_setting_with_its_unit_and_default() {
-        let help = command().find_subcommand_mut("serve").unwrap().render_long_help().to_string();
-        for setting in SETTINGS {
-            assert!(help.contains(&format!("--{}", setting.flag)), "{}", setting.key);
-            assert!(help.contains(&format!("[env: {}]", setting.env)), "{}", setting.key);
-            assert!(help.contains(&format!("[default: {}]", setting.default)), "{}", setting.key);
-        }
+    fn command_definitions_are_consistent() {
         command().debug_assert();
     }
 }

@@ -9,6 +9,7 @@ mod import;
 mod migrate;
 mod profile;
 mod serve;
+mod transfer;
 
 use std::ffi::OsString;
 use std::time::Duration;

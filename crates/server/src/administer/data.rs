@@ -13,6 +13,7 @@ mod namespace;
 mod past;
 pub(super) mod saved;
 mod service;
+pub(crate) mod transfer;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -21,9 +22,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 pub(crate) use self::about::About;
-pub(crate) use self::apply::ApplyTask;
 pub(crate) use self::config::{ConfigTask, Other, Saved, UndoTarget};
-pub(crate) use self::exports::DefaultNames;
 pub(crate) use self::namespace::NamespaceTask;
 pub(crate) use self::service::{InstanceChange, ServiceTask};
 
@@ -51,7 +50,7 @@ pub(crate) enum Work {
     Config(ConfigTask),
     Service(ServiceTask),
     Namespace(NamespaceTask),
-    Apply(ApplyTask),
+    Transfer(transfer::TransferTask),
 }
 
 impl Work {
@@ -105,7 +104,7 @@ impl DataTask {
             Work::Config(task) => task.perform(&desk).await,
             Work::Service(task) => task.perform(&desk).await,
             Work::Namespace(task) => task.perform(&desk).await.map(Printout::from),
-            Work::Apply(task) => task.perform(&desk).await,
+            Work::Transfer(task) => task.perform(&desk).await,
         }
     }
 }

@@ -6,9 +6,10 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 
 use super::arguments::{option, switch};
 use super::cluster::{reach, server_flags};
+use super::transfer;
 use crate::administer::data::{
-    About, ApplyTask, ConfigTask, DataTask, DefaultNames, InstanceChange, NamespaceTask, Other,
-    Saved, ServiceTask, UndoTarget, Work,
+    About, ConfigTask, DataTask, InstanceChange, NamespaceTask, Other, Saved, ServiceTask,
+    UndoTarget, Work,
 };
 use crate::text::pairs::encoded;
 
@@ -60,6 +61,13 @@ fn reaching() -> Vec<Arg> {
     server_flags().into_iter().chain(own).collect()
 }
 
+/// The global `--group` flag. `transfer` reads it by its ID.
+fn default_group() -> Arg {
+    option("group", "group", "NAME", "Group for names that have none [default: DEFAULT_GROUP]")
+        .short('g')
+        .global(true)
+}
+
 fn sub(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about)
 }
@@ -92,22 +100,7 @@ pub(super) fn commands() -> [Command; 5] {
                     "Although it has configurations; they stay, for whoever names them",
                 )),
         );
-    let apply = Command::new("apply")
-        .about("Makes what is there like a folder of files, all at once or not at all")
-        .after_help(
-            "Files are at NAMESPACE/GROUP/DATA-ID below the folder. A file about.toml in it may say \
-             type, description, tags and app of them, as quorate config export writes it.",
-        )
-        .args(reaching())
-        .arg(
-            option("folder", "folder", "DIR", "The folder")
-                .short('f')
-                .required(true)
-                .value_parser(value_parser!(PathBuf)),
-        )
-        .arg(switch("prune", "prune", "Remove what is no file, in the namespaces that the folder has"))
-        .arg(switch("dry_run", "dry-run", "Show what would change, and change nothing"))
-        .arg(encoding());
+    let apply = transfer::apply().args(reaching()).arg(default_group());
     let completion = Command::new("completion")
         .about("Writes what a shell needs to complete these commands")
         .arg(
@@ -168,24 +161,8 @@ fn configs() -> Command {
         .arg(revision("All that was changed at one revision"))
         .arg(switch("force", "force", "Although it was written since"))
         .group(clap::ArgGroup::new("what").args(["name", "id", "revision"]).required(true));
-    let import = sub("import", "Publishes what a folder or an export has and is not there yet")
-        .arg(folder("NAMESPACE/GROUP/DATA-ID below it are the names").value_name("PATH"))
-        .after_help(
-            "An export is the archive of a Nacos console, what consul kv export or etcdctl get -w json \
-             writes, or lines key=value. It goes into the namespace of -n. The part of a key before its \
-             first / is the group; other / become points.",
-        )
-        .arg(option("prefix", "prefix", "TEXT", "Only keys that begin so, without it"))
-        .arg(option("group", "group", "NAME", "Of keys without a / [default: DEFAULT_GROUP]"))
-        .arg(switch("overwrite", "overwrite", "Change what is there and differs"))
-        .arg(switch("dry_run", "dry-run", "Show what would change, and change nothing"))
-        .arg(encoding());
-    let export = sub("export", "Writes configurations into a folder")
-        .arg(folder("Where they are written; what is there is overwritten"))
-        .arg(
-            Arg::new("text").value_name("TEXT").help("What their data ids or groups have in them"),
-        );
     group("config", "Shows and changes configurations")
+        .arg(default_group())
         .subcommand(list)
         .subcommand(
             sub("get", "Prints a content")
@@ -215,8 +192,8 @@ fn configs() -> Command {
         )
         .subcommand(sub("listeners", "Lists the clients that listen").arg(config_name()))
         .subcommand(sub("watch", "Shows each change, until it is told to end").arg(config_name()))
-        .subcommand(import)
-        .subcommand(export)
+        .subcommand(transfer::import())
+        .subcommand(transfer::export())
 }
 
 fn revision(help: &'static str) -> Arg {
@@ -232,14 +209,6 @@ fn described() -> [Arg; 4] {
     ]
 }
 
-fn folder(help: &'static str) -> Arg {
-    Arg::new("folder")
-        .value_name("DIR")
-        .required(true)
-        .value_parser(value_parser!(PathBuf))
-        .help(help)
-}
-
 fn services() -> Command {
     let addresses = || {
         Arg::new("addresses")
@@ -249,6 +218,7 @@ fn services() -> Command {
             .help("Its instances, as show has them")
     };
     group("service", "Shows services, and changes what clients see of them")
+        .arg(default_group())
         .subcommand(
             sub("ls", "Lists them")
                 .visible_alias("list")
@@ -318,18 +288,14 @@ pub(super) fn task(
     // clap has checked that one of them is there, with what it needs.
     let (verb, inner) = flags.subcommand().unwrap_or(("ls", flags));
     let work = match name {
-        "config" => Work::Config(config_task(verb, inner)),
+        "config" => match verb {
+            "import" => Work::Transfer(transfer::import_task(inner)),
+            "export" => Work::Transfer(transfer::export_task(inner)),
+            _ => Work::Config(config_task(verb, inner)),
+        },
         "service" => Work::Service(service_task(verb, inner)),
         "namespace" => Work::Namespace(namespace_task(verb, inner)),
-        _ => Work::Apply(ApplyTask {
-            folder: path(flags, "folder").unwrap_or_default(),
-            encoding: given(flags, "encoding"),
-            naming: None,
-            replaces: true,
-            prunes: flags.get_flag("prune"),
-            is_whole: true,
-            is_dry_run: flags.get_flag("dry_run"),
-        }),
+        _ => Work::Transfer(transfer::apply_task(flags)),
     };
     DataTask { reach, is_json, namespace, work }
 }
@@ -382,22 +348,6 @@ fn config_task(verb: &str, flags: &ArgMatches) -> ConfigTask {
         "search" => ConfigTask::Search { text: text(flags, "text"), most: most(flags) },
         "listeners" => ConfigTask::Listeners { name: name() },
         "watch" => ConfigTask::Watch { name: name() },
-        "import" => ConfigTask::Import(ApplyTask {
-            folder: path(flags, "folder").unwrap_or_default(),
-            encoding: given(flags, "encoding"),
-            naming: Some(DefaultNames {
-                prefix: text(flags, "prefix"),
-                group: given(flags, "group"),
-            }),
-            replaces: flags.get_flag("overwrite"),
-            prunes: false,
-            is_whole: false,
-            is_dry_run: flags.get_flag("dry_run"),
-        }),
-        "export" => ConfigTask::Export {
-            folder: path(flags, "folder").unwrap_or_default(),
-            query: query(flags, &[("text", "name")]),
-        },
         _ => ConfigTask::List {
             query: query(flags, &[("text", "name"), ("type", "type"), ("sort", "sort")]),
             most: most(flags),

@@ -1,6 +1,6 @@
 //! `quorate config`
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 use super::about::{About, type_of};
 use super::difference::difference;
 use super::edit::edit;
-use super::folder::{self, Described};
 use super::name::Name;
-use super::{ApplyTask, Desk, Printout, check_content, more, past, saved, time};
+use super::{Desk, Printout, check_content, more, past, saved, time};
 use crate::administer::good;
 use crate::administer::show::{complain, row, table, text};
 use crate::text::pairs::encoded;
@@ -73,11 +72,6 @@ pub(crate) enum ConfigTask {
     },
     Watch {
         name: String,
-    },
-    Import(ApplyTask),
-    Export {
-        folder: PathBuf,
-        query: String,
     },
 }
 
@@ -323,8 +317,6 @@ impl ConfigTask {
             Self::Search { text, most } => search(desk, &text, most).await?,
             Self::Listeners { name } => listeners(desk, &desk.name(&name)?).await?,
             Self::Watch { name } => return watch(desk, &desk.name(&name)?).await,
-            Self::Import(task) => return task.perform(desk).await,
-            Self::Export { folder, query } => export(desk, &folder, &query).await?,
         };
         Ok(text.into())
     }
@@ -429,30 +421,6 @@ async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
         },
     )
     .await
-}
-
-async fn export(desk: &Desk, target: &Path, query: &str) -> Result<String, String> {
-    let path = format!("/quorate/v1/configs?{}{query}", desk.bounds());
-    let (rows, _) = desk.rows(&path, "configs", usize::MAX).await?;
-    let (mut described, mut count) = (Described::read(target)?, 0);
-    for it in &rows {
-        let [namespace, group, data_id] =
-            ["namespace", "group", "dataId"].map(|key| text(&it[key]));
-        let name = Name::new(&namespace, &group, &data_id);
-        if !folder::can_be_file(&name) {
-            complain(&format!("{name} is left out: files with such names are passed over"));
-            continue;
-        }
-        // It may have been removed meanwhile.
-        let live = desk.live(&name).await?;
-        let Some(content) = live.content() else { continue };
-        folder::write(target, &name, content)?;
-        described.put(&name, About::of(&live, &name));
-        count += 1;
-    }
-    described.write(target)?;
-    let shown = format!("{count} configurations are in {}\n", target.display());
-    Ok(desk.told(&json!({"configurations": count}), shown))
 }
 
 #[cfg(test)]

@@ -33,9 +33,9 @@ const TURN_WAIT: Duration = Duration::from_secs(8);
 /// Why somebody did not walk over everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoWalk {
-    #[error("as many lists are made as may be at one time: try again")]
+    #[error("too many concurrent list or search requests, try again later")]
     Crowded,
-    #[error("the answer could not be made")]
+    #[error("internal error while building the response")]
     Broken,
 }
 

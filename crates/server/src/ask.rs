@@ -136,7 +136,7 @@ pub(crate) async fn ask_and_count<T: DeserializeOwned>(
     for (id, answer) in others {
         match answer {
             Ok(answer) => answers.push(answer),
-            Err(why) => tracing::debug!(node = format!("{id:016x}"), why, "no answer"),
+            Err(why) => tracing::debug!(node = format!("{id:016x}"), why, "peer query failed"),
         }
     }
     let asked = asked_others + 1;

@@ -142,7 +142,9 @@ impl Audit {
         let thread = std::thread::Builder::new().name("audit".to_owned());
         match thread.spawn(move || writer.run(inbox)) {
             Ok(_) => audit.writer = Some(sender),
-            Err(error) => tracing::error!(%error, "no audit log is written"),
+            Err(error) => {
+                tracing::error!(%error, "cannot start the audit log writer; audit events will not be recorded")
+            }
         }
         audit
     }

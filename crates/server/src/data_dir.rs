@@ -43,13 +43,13 @@ fn check(data_dir: &Path) -> Result<(), String> {
     let me = rustix::process::geteuid().as_raw();
     if let Err(error) = fs::create_dir_all(&data_dir) {
         let above = data_dir.ancestors().skip(1).find(|above| above.exists());
-        let advice = format!("make it (install -d -o {me} {shown})");
+        let advice = format!("create the directory (install -d -o {me} {shown})");
         let why = refusal(above.unwrap_or(&data_dir), me, &error, &advice);
-        return Err(format!("{shown} cannot be made: {why}"));
+        return Err(format!("cannot create {shown}: {why}"));
     }
     // Only what is a node's own may be given away as a whole.
     let all = if data_dir.join("node.json").exists() { "-R " } else { "" };
-    let advice = format!("give it to this user (chown {all}{me} {shown})");
+    let advice = format!("change the owner (chown {all}{me} {shown})");
     let written = WRITTEN.iter().map(|name| data_dir.join(name)).filter(|path| path.exists());
     for path in std::iter::once(data_dir.clone()).chain(written) {
         let writable = access(&path, Access::WRITE_OK);
@@ -63,11 +63,11 @@ fn refusal(path: &Path, me: u32, error: &io::Error, advice: &str) -> String {
     let shown = path.display();
     match (error.kind(), fs::metadata(path)) {
         (io::ErrorKind::PermissionDenied, Ok(metadata)) => format!(
-            "user {me} cannot write to {shown}, which belongs to user {}: {advice}, or write another \
-             DIR",
+            "user {me} cannot write to {shown}, which is owned by user {}; {advice}, or choose \
+             another data directory",
             metadata.uid()
         ),
-        _ => format!("nobody can write to {shown} ({error}): write another DIR"),
+        _ => format!("cannot write to {shown}: {error}; choose another data directory"),
     }
 }
 
@@ -117,7 +117,10 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let mode = |name: &str| fs::metadata(home.path().join(name)).unwrap().mode() & 0o777;
         let keys = [operator_key(home.path()).unwrap(), operator_key(home.path()).unwrap()];
-        assert!(keys[0] != keys[1] && keys[0].len() == SECRET_LETTERS, "another one each time");
+        assert!(
+            keys[0] != keys[1] && keys[0].len() == SECRET_LETTERS,
+            "each start generates a new key"
+        );
         let secrets = [own_secret(home.path()).unwrap(), own_secret(home.path()).unwrap()];
         assert_eq!(secrets[0], secrets[1]);
         assert_eq!((mode(OPERATOR_KEY), mode("secret")), (0o600, 0o600));
@@ -138,8 +141,8 @@ mod tests {
         fs::write(&file, "").unwrap();
         let (data, file) = (file.join("data"), file.display());
         let expected = format!(
-            "{} cannot be made: nobody can write to {file} (Not a directory (os error 20)): write \
-             another DIR",
+            "cannot create {}: cannot write to {file}: Not a directory (os error 20); choose \
+             another data directory",
             data.display(),
         );
         assert_eq!(check(&data), Err(expected));
@@ -149,7 +152,8 @@ mod tests {
         assert_eq!(
             refusal(home.path(), 7, &denied, "ask"),
             format!(
-                "user 7 cannot write to {}, which belongs to user {owner}: ask, or write another DIR",
+                "user 7 cannot write to {}, which is owned by user {owner}; ask, or choose \
+                 another data directory",
                 home.path().display()
             )
         );

@@ -39,7 +39,7 @@ impl fmt::Display for Subject {
             Self::Switches => f.write_str("switches"),
             Self::Capacity => f.write_str("capacity"),
             Self::Changes(count) => write!(f, "{count} changes"),
-            Self::Access => f.write_str("rights"),
+            Self::Access => f.write_str("access-control"),
             Self::Lock(name) => write!(f, "lock {name}"),
         }
     }
@@ -71,7 +71,7 @@ impl ExceededCapacity {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// Compare-and-set: the stored md5 is another one.
-    #[error("the stored md5 is another one")]
+    #[error("the stored MD5 does not match the expected MD5")]
     CasMismatch {
         /// Of an atomic change: which part refused it, from 1.
         part: u64,
@@ -80,13 +80,13 @@ pub(crate) enum Failure {
     #[error("Cas publish gray config fail, server md5 may have changed.")]
     ReleaseCasMismatch,
     /// It was to be created and is there.
-    #[error("there is one already")]
+    #[error("the resource already exists")]
     Exists {
         /// As above.
         part: u64,
     },
     /// It was to be changed and is not there.
-    #[error("there is none")]
+    #[error("the resource does not exist")]
     Absent {
         /// As above.
         part: u64,
@@ -97,7 +97,7 @@ pub(crate) enum Failure {
     #[error("gray config version is over max count :{MAX_RELEASES}")]
     TooManyReleases,
     /// The namespace holds configurations, or there are too many namespaces.
-    #[error("in use")]
+    #[error("the resource is in use, or the limit for this kind of resource has been reached")]
     InUse,
     /// The content is not as its namespace demands.
     #[error("{text}")]
@@ -123,7 +123,7 @@ pub(crate) enum Failure {
         key: GroupKey,
     },
     /// Some member of the cluster cannot apply this yet.
-    #[error("feature level {wanted} is wanted, the cluster is at {has}")]
+    #[error("this operation requires feature level {wanted}, but the cluster is at level {has}")]
     FeatureLevel {
         /// Level of the command.
         wanted: u32,
@@ -134,16 +134,16 @@ pub(crate) enum Failure {
     #[error("{0}")]
     FieldTooLong(String),
     /// A field without a limit of its own is longer than the reference's store takes.
-    #[error("a field does not fit")]
+    #[error("a field exceeds its maximum length")]
     FieldDoesNotFit,
     /// Apply refused a repeat that it no longer remembers: the first may have been written.
-    #[error("superseded: {subject}")]
+    #[error("outcome unknown: a retried write of {subject} is too old to be deduplicated")]
     Superseded {
         /// What was to be written.
         subject: Subject,
     },
     /// The write did not end with a reply.
-    #[error("write of {subject}")]
+    #[error("cannot complete the write of {subject}")]
     Propose {
         /// What was to be written.
         subject: Subject,
@@ -152,16 +152,16 @@ pub(crate) enum Failure {
         cause: ProposeError,
     },
     /// A history record is damaged on this node's disk.
-    #[error("the history cannot be read at this node: ask another one")]
+    #[error("cannot read the history on this node; try another node")]
     History,
-    /// The read may not be answered from this node's state.
+    /// "cannot complete the read"
     #[error("read")]
     Read(#[source] ReadError),
     /// The bodies of all requests together are as large as this node holds.
     #[error("too many request bytes in flight")]
     BodiesInFlight,
     /// The same of answers that their clients have not taken yet.
-    #[error("too many large answers are under way")]
+    #[error("too many response bytes in flight")]
     AnswersInFlight,
 }
 
@@ -228,9 +228,7 @@ impl Failure {
             | Self::Invalid { .. }
             | Self::OverCapacity { .. }
             | Self::History => self.to_string(),
-            Self::FeatureLevel { .. } => {
-                "not before all members of the cluster are of this release".to_owned()
-            }
+            Self::FeatureLevel { .. } => format!("{self}; upgrade all members first"),
             Self::Superseded { subject } => format!("data publish outcome unknown, key={subject}"),
             Self::Propose { subject, cause } => propose_text(subject, cause),
             Self::Read(cause) => read_text(cause),
@@ -266,7 +264,7 @@ fn read_text(cause: &ReadError) -> String {
     match cause {
         ReadError::NoLeader { .. } => "no leader confirmed the read".to_owned(),
         ReadError::Behind { wanted, applied, .. } => {
-            format!("revision {wanted} not reached, this node is at {applied}")
+            format!("revision {wanted} not reached: this node has applied revision {applied}")
         }
         ReadError::Stopped => "node is stopping".to_owned(),
     }
@@ -317,7 +315,7 @@ mod tests {
         }
         for (failure, want) in [
             (Failure::BodiesInFlight, "too many request bytes in flight, try again later"),
-            (Failure::AnswersInFlight, "too many large answers are under way, try again later"),
+            (Failure::AnswersInFlight, "too many response bytes in flight, try again later"),
         ] {
             assert_eq!((failure.status().as_u16(), failure.text().as_deref()), (503, Some(want)));
         }

@@ -17,7 +17,7 @@ use crate::operations::judging;
 /// How long one try may take.
 const LIMIT: Duration = Duration::from_secs(5);
 /// How to make one by hand.
-const ADVICE: &str = "on this machine, quorate user add nacos --admin makes one";
+const ADVICE: &str = "run `quorate user add nacos --admin` on this host";
 /// Before the next try.
 const AGAIN: Duration = Duration::from_secs(1);
 
@@ -67,13 +67,13 @@ async fn bootstrap(app: &App, first: FoundingSettings) {
     }
     if app.access.is_reachable() && app.access.stance() == Stance::Open {
         tracing::warn!(
-            "clients beyond this machine reach this node, and rights do not count: whoever reaches it may \
-             read and write everything; see docs/security/authentication.md"
+            "access control is not enforced and this node listens on a non-loopback address; any \
+             client can read and write all data. See docs/security/authentication.md"
         );
     }
     let Some(path) = password_file else {
         if app.access.stance() == Stance::Enforcing && !access::has_admin(&app.node) {
-            tracing::warn!("there is no administrator yet: {ADVICE}");
+            tracing::warn!(fix = ADVICE, "no administrator exists");
         }
         return;
     };
@@ -87,7 +87,11 @@ async fn bootstrap(app: &App, first: FoundingSettings) {
                     EditError::Busy | EditError::Failed(_) => format!("{why:?}"),
                 };
                 if told.as_ref() != Some(&why) {
-                    tracing::warn!("there is no administrator yet ({why}): {ADVICE}");
+                    tracing::warn!(
+                        error = why,
+                        fix = ADVICE,
+                        "cannot create the first administrator"
+                    );
                     told = Some(why);
                 }
                 sleep(AGAIN).await;
@@ -122,10 +126,10 @@ async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
             let edit = Edit { deadline, ..app.edit(&actor) };
             match judging::set_mode(edit, mode, true).await {
                 Ok(()) => {
-                    tracing::info!(?mode, "chose how callers are judged in this new cluster");
+                    tracing::info!(mode = %mode.as_str(), "access control initialized");
                     return;
                 }
-                Err(error) => tracing::debug!(?error, "nothing is chosen yet"),
+                Err(error) => tracing::debug!(?error, "cannot initialize access control; retrying"),
             }
         }
         let next = Revision(node.store().revision().0 + 1);
@@ -150,7 +154,7 @@ async fn make_first(app: &App, path: &Path) -> Result<bool, EditError> {
         EditError::Busy | EditError::Failed(_) => error,
     })?;
     if is_first {
-        tracing::info!("log in as nacos, with the password in {}", path.display());
+        tracing::info!(user = access::FIRST, password_file = %path.display(), "initial administrator created");
     }
     Ok(is_first)
 }

@@ -57,7 +57,7 @@ impl Listeners {
             .collect();
         match (http, grpc, peer, dns) {
             (Ok(http), Ok(grpc), Ok(peer), Ok(dns)) => Ok(Self { http, grpc, peer, dns }),
-            _ => Err(anyhow::anyhow!("it cannot listen:\n{}", why.join("\n"))),
+            _ => Err(anyhow::anyhow!("cannot bind listen addresses:\n{}", why.join("\n"))),
         }
     }
 }
@@ -76,8 +76,8 @@ pub(crate) async fn check_reachable(config: &Config, node: &Node) -> anyhow::Res
     let beyond = beyond(&members.unwrap_or_default(), node.id());
     anyhow::ensure!(
         beyond.is_empty(),
-        "{}: required, because this node is a member of a cluster with {beyond}: write the FILE with \
-         the secret that they share",
+        "{}: required because this node is in a cluster with {beyond}; set it to the file that \
+         contains the cluster secret",
         config.names.of("cluster_secret_file"),
     );
     Ok(())
@@ -101,19 +101,20 @@ fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error)
     let origin = if names.has(key) {
         String::new()
     } else if step.is_empty() {
-        " (the default)".to_owned()
+        " (default)".to_owned()
     } else {
-        format!(" (not set: the port of {}{step})", names.of("http_listen"))
+        format!(" (default: {} port{step})", names.of("http_listen"))
     };
     let kind = error.kind();
     let why = if kind == io::ErrorKind::AddrInUse {
-        "is in use by another process: stop that, or write another port".to_owned()
+        "is in use by another process; stop that process or choose another port".to_owned()
     } else if kind == io::ErrorKind::AddrNotAvailable {
-        "is not an address of this machine: write one that is, or 0.0.0.0 for all".to_owned()
+        "is not a local address; use an address of this host, or 0.0.0.0 for all interfaces"
+            .to_owned()
     } else if kind == io::ErrorKind::PermissionDenied {
-        format!("needs a privilege ({error}): write a port from 1024 on")
+        format!("cannot be bound: {error}; use a port of 1024 or higher")
     } else {
-        format!("cannot be had: {error}")
+        format!("cannot be bound: {error}")
     };
     format!("{}: {place}{origin} {why}", names.of(key))
 }
@@ -173,18 +174,18 @@ mod tests {
         drop(probe);
         let first = bind(http).await.unwrap();
         let at = |step: i32| format!("127.2.3.4:{}", i32::from(http.port()) + step);
-        let advice = "is in use by another process: stop that, or write another port";
+        let advice = "is in use by another process; stop that process or choose another port";
         assert_eq!(
             bind(http).await.map(drop).unwrap_err().lines().collect::<Vec<_>>(),
             [
-                "it cannot listen:".to_owned(),
+                "cannot bind listen addresses:".to_owned(),
                 format!("--http-listen: {} {advice}", at(0)),
                 format!(
-                    "--grpc-listen: {} (not set: the port of --http-listen + 1000) {advice}",
+                    "--grpc-listen: {} (default: --http-listen port + 1000) {advice}",
                     at(1000)
                 ),
                 format!(
-                    "--peer-listen: {} (not set: the port of --http-listen - 1000) {advice}",
+                    "--peer-listen: {} (default: --http-listen port - 1000) {advice}",
                     at(-1000)
                 ),
             ]
@@ -209,11 +210,12 @@ mod tests {
         };
         assert_eq!(
             said("http_listen", io::ErrorKind::AddrNotAvailable),
-            "--http-listen: 127.0.0.1:53 (the default) is not an address of this machine: write one \
-             that is, or 0.0.0.0 for all"
+            "--http-listen: 127.0.0.1:53 (default) is not a local address; use an address of \
+             this host, or 0.0.0.0 for all interfaces"
         );
         assert!(
-            said("dns_listen", io::ErrorKind::PermissionDenied).contains("a port from 1024 on")
+            said("dns_listen", io::ErrorKind::PermissionDenied)
+                .contains("a port of 1024 or higher")
         );
     }
 }

@@ -166,7 +166,7 @@ impl Metrics {
         let answers = Family::<AnswerLabels, Counter>::default();
         registry.register(
             "requests",
-            "Requests answered, by what they asked and got",
+            "Completed HTTP requests by operation and result",
             answers.clone(),
         );
         let of = |operation| {
@@ -223,64 +223,65 @@ impl Metrics {
     fn register_rest(&self, registry: &mut Registry) {
         registry.register(
             "publish_seconds",
-            "Time from a publish's last byte to its answer",
+            "Publish latency, from the last byte of the request to the response",
             self.publish_seconds.clone(),
         );
-        registry.register("polls", "Polls answered, by how they ended", self.polls.clone());
-        registry.register("held_polls", "Long polls held", self.held_polls.clone());
+        registry.register("polls", "Completed config polls by result", self.polls.clone());
+        registry.register("held_polls", "Long polls currently waiting", self.held_polls.clone());
         registry.register(
             "watch_index_listeners",
-            "Registrations in the watch index: keys that held polls name",
+            "Keys watched by waiting long polls",
             self.poll_keys.clone(),
         );
         registry.register(
             "body_in_flight_bytes",
-            "Bytes of request bodies in memory",
+            "Size of the request bodies in memory",
             self.body_bytes.clone(),
         );
-        registry.register("http_connections", "HTTP connections open", self.connections.clone());
+        registry.register("http_connections", "Open HTTP connections", self.connections.clone());
         registry.register(
             "http_connections_refused",
-            "HTTP connections closed at once, for there were too many",
+            "HTTP connections rejected at the connection limit",
             self.connections_refused.clone(),
         );
         registry.register(
             "requests_over_rate",
-            "Requests refused, for their user or address had made as many as it may in a second",
+            "Requests rejected by the per-user or per-address rate limit",
             self.over_rate.clone(),
         );
         registry.register(
             "issuer_failures",
-            "Issuers of tokens asked for their keys in vain",
+            "Failed attempts to fetch an OIDC provider's signing keys",
             self.issuer_failures.clone(),
         );
         registry.register(
             "password_checks",
-            "Passwords checked, each of which takes a processor",
+            "Password hash verifications, excluding cached results",
             self.password_checks.clone(),
         );
         registry.register(
             "tls_connections",
-            "Connections of clients with TLS",
+            "Client connections that used TLS",
             self.tls_connections.clone(),
         );
         registry.register(
             "plain_connections",
-            "Connections of clients without TLS, from other machines, where there is a certificate",
+            "Plaintext connections from other hosts while a certificate is configured",
             self.plain_connections.clone(),
         );
         self.register_grpc(registry);
         self.naming.register(registry);
         self.udp.register(registry);
-        registry.register("dns_answers", "Questions over DNS answered", self.dns_answers.clone());
+        registry.register("dns_answers", "DNS responses sent", self.dns_answers.clone());
         registry.register(
             "auth_enabled",
-            "1 when clients must authorise themselves; 0: whoever reaches the node may do anything",
+            "1 if access control is enforced, 0 in the off and observe modes",
             self.auth.clone(),
         );
         registry.register(
             "audit_lost",
-            "Events that the audit log does not have: it could not be written, or too much happened at once",
+            "Audit events dropped because the audit log could not be written or its queue was \
+             full",
             self.audit_lost.clone(),
         );
         registry.register("http_panics", "Requests that ended in a panic", self.panics.clone());
@@ -289,42 +290,42 @@ impl Metrics {
     fn register_grpc(&self, registry: &mut Registry) {
         registry.register(
             "grpc_connections",
-            "gRPC connections open",
+            "Open gRPC connections",
             self.grpc_connections.clone(),
         );
         registry.register(
             "grpc_watches",
-            "Keys that gRPC connections listen to",
+            "Keys watched by gRPC clients",
             self.grpc_watches.clone(),
         );
         registry.register(
             "grpc_pushes_waiting",
-            "Notices of changed keys that wait or are not acknowledged",
+            "Change notifications that are queued or not yet acknowledged",
             self.grpc_waiting.clone(),
         );
         registry.register(
             "grpc_pushes_sent",
-            "Pushes handed to gRPC connections",
+            "Pushes sent to gRPC clients",
             self.pushes_sent.clone(),
         );
         registry.register(
             "grpc_pushes_acknowledged",
-            "Pushes that clients took",
+            "Pushes acknowledged by gRPC clients",
             self.pushes_acknowledged.clone(),
         );
         registry.register(
             "grpc_pushes_lost",
-            "Pushes that clients refused or did not acknowledge in time",
+            "Pushes rejected by gRPC clients or not acknowledged in time",
             self.pushes_lost.clone(),
         );
         registry.register(
             "grpc_connections_refused",
-            "gRPC connections closed at once, for there were too many, in all or of one address",
+            "gRPC connections rejected at the total or per-address connection limit",
             self.grpc_refused.clone(),
         );
         registry.register(
             "grpc_connections_given_up",
-            "gRPC connections closed for their silence",
+            "gRPC connections closed because the client stopped responding",
             self.connections_given_up.clone(),
         );
     }
@@ -415,28 +416,34 @@ impl NamingLevels {
         let Self { services, records, own, silent, held_back, subscribers } = self;
         registry.register(
             "naming_services",
-            "Services that have ephemeral instances, or had lately",
+            "Services that have ephemeral instances, or had any in the last minute",
             services.clone(),
         );
         registry.register(
             "naming_records",
-            "Registrations of ephemeral instances that are known",
+            "Ephemeral instance registrations known to this node",
             records.clone(),
         );
-        registry.register("naming_records_own", "Those of clients of this node", own.clone());
+        registry.register(
+            "naming_records_own",
+            "Ephemeral instance registrations made by this node's clients",
+            own.clone(),
+        );
         registry.register(
             "naming_records_silent",
-            "Those of nodes that do not answer: served as last known",
+            "Ephemeral instance registrations made on unreachable nodes, served in their last \
+             known state",
             silent.clone(),
         );
         registry.register(
             "naming_held_back",
-            "Instances kept although their node is long lost",
+            "Instances retained although their node has been unreachable beyond the expiry \
+             timeout",
             held_back.clone(),
         );
         registry.register(
             "naming_subscribers",
-            "Subscriptions to services at this node",
+            "Service subscriptions on this node",
             subscribers.clone(),
         );
     }
@@ -445,15 +452,19 @@ impl NamingLevels {
 impl UdpCounters {
     fn register(&self, registry: &mut Registry) {
         let Self { sent, acknowledged, lost } = self;
-        registry.register("naming_udp_sent", "Datagrams sent to clients of 1.x", sent.clone());
+        registry.register(
+            "naming_udp_sent",
+            "UDP pushes sent to 1.x clients, including retries",
+            sent.clone(),
+        );
         registry.register(
             "naming_udp_acknowledged",
-            "Datagrams that clients of 1.x took",
+            "UDP pushes acknowledged by 1.x clients",
             acknowledged.clone(),
         );
         registry.register(
             "naming_udp_lost",
-            "Lists given up after two datagrams without an acknowledgement",
+            "UDP pushes abandoned after two unacknowledged attempts",
             lost.clone(),
         );
     }

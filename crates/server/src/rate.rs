@@ -12,7 +12,8 @@ use crate::access::Caller;
 use crate::sockets::network;
 
 /// What those are told who have made as many as they may.
-pub(crate) const OVER_RATE: &str = "too many requests in a second, try again later";
+pub(crate) const OVER_RATE: &str =
+    "rate limit exceeded: too many requests per second, try again later";
 
 /// Different callers that are counted in one second: more requests than that are not answered in it.
 const CALLERS: usize = 100_000;
@@ -104,7 +105,7 @@ mod tests {
         let rate = Rate::new(Some(1));
         assert!((0..CALLERS + 9).all(|caller| rate.admits(&caller)));
         assert_eq!(rate.window.lock().counts.len(), CALLERS);
-        assert!(!rate.admits(&0_usize), "who was counted is");
+        assert!(!rate.admits(&0_usize), "a tracked caller is still limited");
     }
 
     #[test]

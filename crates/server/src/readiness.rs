@@ -12,11 +12,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Ends when it was told that the node is ready. Without somebody who asks nothing is sent.
 pub(crate) async fn tell(app: App) {
-    say(&[NotifyState::Status("waits for the other nodes")]);
+    say(&[NotifyState::Status("waiting for the cluster")]);
     while !app.is_ready() {
         sleep(LOOK_EVERY).await;
     }
-    say(&[NotifyState::Ready, NotifyState::Status("serves")]);
+    say(&[NotifyState::Ready, NotifyState::Status("serving")]);
 }
 
 /// Reports that the process is about to exit.
@@ -32,6 +32,6 @@ pub(crate) fn notify_restart() {
 
 fn say(states: &[NotifyState<'_>]) {
     if let Err(error) = notify(states) {
-        tracing::warn!(%error, "the socket that NOTIFY_SOCKET names takes no message");
+        tracing::warn!(%error, "cannot send a notification to NOTIFY_SOCKET");
     }
 }

@@ -159,7 +159,7 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     tracing::info!(http = %at.0, grpc = %at.1, peer = %at.2, advertise = %me.peer,
         data_dir = %data_dir.display(),
         node = format!("{:016x}", node.id()), held_polls = held,
-        version = env!("CARGO_PKG_VERSION"), "listens");
+        version = env!("CARGO_PKG_VERSION"), "server listening");
     let mut end = tokio::select! {
         () = stopping.told() => Ok(NodeEnd::Told),
         () = node.starts_anew() => Ok(NodeEnd::Anew),
@@ -172,14 +172,14 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     }
     let stopped = tokio::time::timeout(STOP_LIMIT, stop_all(&app, &stop, &tasks, end.is_ok()));
     if stopped.await.is_err() {
-        tracing::warn!("stopping took too long: ending all the same");
+        tracing::warn!("graceful shutdown timed out; exiting");
     }
     // A signal that came meanwhile counts.
     if end == Ok(NodeEnd::Anew) && stopping.told().now_or_never().is_some() {
         readiness::tell_of_end();
         end = Ok(NodeEnd::Told);
     }
-    end.map_err(|failure| anyhow::anyhow!("this node can serve no more: {failure}"))
+    end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
 }
 
 /// Reverse order: leadership first, while everything still serves; then the edge; then the node.
@@ -360,10 +360,10 @@ fn warn_of_mistyped() {
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
     for (name, meant) in mistyped(variables) {
-        let advice = meant.map_or("`quorate serve --help` names them".to_owned(), |meant| {
-            format!("{meant} is one")
+        let advice = meant.map_or("see `quorate serve --help`".to_owned(), |meant| {
+            format!("did you mean {meant}?")
         });
-        tracing::warn!("{name} is no setting and changes nothing: {advice}");
+        tracing::warn!(variable = %name, hint = advice, "ignoring unknown environment variable");
     }
 }
 
@@ -381,15 +381,15 @@ async fn access_settings(
     (issuer_failures, password_checks): (Counter, Counter),
 ) -> access::AccessSettings {
     let failed = |error: std::io::Error| {
-        tracing::warn!(%error, "no secret can be kept in the data directory");
+        tracing::warn!(%error, "cannot store a key in the data directory; using a temporary key until restart");
         random_text(43).unwrap_or_default()
     };
     let own = || data_dir::own_secret(&config.data_dir).unwrap_or_else(failed);
     let secrets = secret_texts(config);
     if config.cluster_secret.as_ref().is_some_and(ClusterSecret::has_byte_order_mark) {
         tracing::warn!(
-            "cluster_secret_file begins with a byte order mark, which is a part of the secret: copy the same file \
-             to all nodes"
+            "cluster_secret_file begins with a byte order mark, which is part of the secret; use \
+             an identical file on all nodes"
         );
     }
     if secrets.first() != secrets.last() {
@@ -402,7 +402,8 @@ async fn access_settings(
     }
     if config.token_key.is_some() {
         tracing::warn!(
-            "tokens of a Nacos cluster count: take token_key_file out when its clients have logged in here"
+            "accepting tokens signed by Nacos; remove token_key_file after all clients have \
+             logged in to Quorate"
         );
     }
     access::AccessSettings {
@@ -429,7 +430,7 @@ fn write_ports(data_dir: &Path, ports: &Ports) {
         serde_json::to_vec(ports).map_err(Into::into).and_then(|text| write_durably(&path, &text));
     if let Err(error) = written {
         tracing::warn!(%error, path = %path.display(),
-            "where this node listens is not written: `quorate health` needs --http");
+            "cannot write the ports file; `quorate health` will need an explicit address");
     }
 }
 
@@ -449,8 +450,8 @@ impl Stopping {
 
     async fn told(&mut self) {
         tokio::select! {
-            _ = self.term.recv() => tracing::info!("SIGTERM: stopping"),
-            _ = self.interrupt.recv() => tracing::info!("SIGINT: stopping"),
+            _ = self.term.recv() => tracing::info!("received SIGTERM; shutting down"),
+            _ = self.interrupt.recv() => tracing::info!("received SIGINT; shutting down"),
         }
     }
 }

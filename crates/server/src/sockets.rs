@@ -15,7 +15,7 @@ const FOR_PEERS: usize = 128;
 pub(crate) fn raise_file_limit() -> u64 {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
@@ -28,9 +28,9 @@ pub(crate) fn room(files: u64, segments: u64) -> Room {
     if places > files.saturating_sub(own) {
         tracing::warn!(
             files,
-            "few files may be open: raise the limit (`ulimit -n`) to {} at least, or writes may have \
-             to wait for one",
-            own * 2
+            recommended = own * 2,
+            "open file limit is low and writes may stall; raise it with `ulimit -n` or \
+             LimitNOFILE"
         );
     }
     let places = usize::try_from(places).unwrap_or(usize::MAX);

@@ -43,8 +43,8 @@ pub(crate) struct SwitchCache {
 impl SwitchCache {
     /// Without a configuration the hold is at least `least_hold`.
     pub(crate) fn new(least_hold: Duration) -> Self {
-        let group = Group::parse(GROUP).expect("a constant that is a group");
-        let data_id = DataId::parse(DATA_ID).expect("a constant that is a data id");
+        let group = Group::parse(GROUP).expect("GROUP is a valid group name");
+        let data_id = DataId::parse(DATA_ID).expect("DATA_ID is a valid data ID");
         let defaults = Values { lead: Duration::from_millis(500), least_hold, fixed: None };
         Self {
             key: GroupKey::new(&NamespaceId::public(), &group, &data_id),

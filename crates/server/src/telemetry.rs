@@ -58,10 +58,12 @@ pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
             (builder.try_init(), Box::new(move |filter| handle.reload(filter).is_ok()))
         }
     };
-    installed.map_err(|error| anyhow::anyhow!("install the log: {error}"))?;
+    installed.map_err(|error| anyhow::anyhow!("cannot initialize logging: {error}"))?;
     if is_mistyped {
         tracing::warn!(
-            "log = {log:?} names no level, so it is info: write error, warn, info, debug, trace or off"
+            log,
+            "the log setting has no valid level; using info. Valid levels are error, warn, info, \
+             debug, trace and off"
         );
     }
     let levels = Levels { settings, said: Mutex::default(), reload };
@@ -96,13 +98,14 @@ fn modules(log: &str) -> &'static [&'static str] {
 /// The level is none of `trace`, `debug`, `info`, `warn`, `error` and `off`.
 pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
     let level = level.trim().parse::<LevelFilter>();
-    let level = level.map_err(|_| "the log's level is trace, debug, info, warn, error or off")?;
+    let level =
+        level.map_err(|_| "invalid log level: use trace, debug, info, warn, error or off")?;
     let Some(levels) = LEVELS.get() else { return Ok(()) };
     let mut said = levels.said.lock();
     said.extend(modules(log).iter().map(|module| (*module, level)));
     let filter = filter(&levels.settings, &said);
     let filter = EnvFilter::try_new(&filter).map_err(|error| error.to_string())?;
-    if (levels.reload)(filter) { Ok(()) } else { Err("the log has ended".to_owned()) }
+    if (levels.reload)(filter) { Ok(()) } else { Err("cannot reload the log filter".to_owned()) }
 }
 
 /// Of two levels of one module the last counts.

@@ -149,9 +149,13 @@ async fn follow(files: Files, expiry: Arc<Expiry>, take: impl Fn(&Content) -> Re
         seen = Some(found);
         match taken {
             Ok(()) if is_first => {}
-            Ok(()) => tracing::info!("new connections get the certificate that was changed"),
+            Ok(()) => tracing::info!("TLS certificates reloaded"),
             Err(Fault { setting, reason }) => {
-                tracing::error!("{setting}: {reason}: the certificate from before is used on");
+                tracing::error!(
+                    setting,
+                    error = reason,
+                    "cannot reload TLS certificates; keeping the previous ones"
+                );
             }
         }
     }

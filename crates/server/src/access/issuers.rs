@@ -61,7 +61,7 @@ pub(crate) const DIRECTORY: &str = "ldap";
 pub(crate) const GROUPS: &str = "groups";
 
 /// Why a token is not read whose issuer may have new keys.
-pub(super) const NO_KEY: &str = "the token's key is none of its issuer";
+pub(super) const NO_KEY: &str = "token signing key not found in the issuer's key set";
 
 /// Whether an issuer is being asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -159,7 +159,7 @@ impl Issuers {
             .map(|it| &*it.audience)
             .collect();
         if audiences.is_empty() {
-            return Err("token of an unknown issuer");
+            return Err("token has an unknown issuer (iss)");
         }
         let keys = self.candidate_keys(&iss, &header, now);
         if keys.len() > MAX_CANDIDATE_KEYS {
@@ -368,7 +368,7 @@ fn fault(kind: &ErrorKind) -> &'static str {
     } else if matches!(kind, ErrorKind::InvalidSignature) {
         "Invalid signature"
     } else if matches!(kind, ErrorKind::InvalidAudience) {
-        "token for another audience"
+        "token has the wrong audience (aud)"
     } else {
         "token invalid!"
     }

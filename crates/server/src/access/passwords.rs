@@ -43,8 +43,8 @@ pub(crate) struct Busy;
 impl fmt::Display for Busy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            "too many passwords are being checked, or the issuer of the token does not answer: try again \
-             later",
+            "authentication is temporarily unavailable: too many password checks are queued, or \
+             the identity provider is not responding; try again later",
         )
     }
 }
@@ -224,7 +224,8 @@ impl Passwords {
             if held.tags.insert(tag) && held.tags.len() == most {
                 tracing::warn!(
                     %from,
-                    "too many wrong passwords: for {GUESSES_FOR:?} no other of this user is checked from there"
+                    window = ?GUESSES_FOR,
+                    "too many failed logins; blocking further password attempts from this address"
                 );
             }
         }
@@ -261,7 +262,7 @@ mod tests {
         assert_eq!(check("right", &[&hash]).await, Ok(true));
         assert_eq!(check("wrong", &[&hash]).await, Ok(false));
         assert_eq!(check("", &[&hash]).await, Ok(false));
-        assert_eq!(check("right", &[]).await, Ok(false), "nobody has that name");
+        assert_eq!(check("right", &[]).await, Ok(false), "unknown user");
         assert_eq!(passwords.remembered("me", "right", &hash), Some(true));
         assert_eq!(passwords.remembered("me", "wrong", &hash), Some(false));
         assert_eq!(passwords.remembered("other", "right", &hash), None);
@@ -278,7 +279,7 @@ mod tests {
         assert!(passwords.guesses.lock().is_empty());
         assert_eq!(passwords.check(("me", HERE), "other", &hashes).await, Ok(false));
         let counts: Vec<_> = passwords.guesses.lock().values().map(|it| it.tags.len()).collect();
-        assert_eq!(counts, [1, 1], "of the name, and of the address");
+        assert_eq!(counts, [1, 1], "one count per user name and one per address");
     }
 
     #[tokio::test]

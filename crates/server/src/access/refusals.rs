@@ -19,7 +19,7 @@ const CLIENT_CHARS: usize = 100;
 /// For so long a refusal counts for who is about to switch rights on, in milliseconds.
 pub(crate) const LATELY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Of those that only the audit log has.
-const EARLIER: &str = "noted before this node started";
+const EARLIER: &str = "recorded in the audit log before this node started";
 
 /// Refusals of one caller that are alike.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

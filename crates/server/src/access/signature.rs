@@ -88,7 +88,7 @@ mod tests {
         }
         assert!(!signed.is_right(b"other", &request, given));
         assert!(signed.is_right(b"secret", &request, given));
-        assert!(!signed.is_right(b"secret", &request, given), "it was heard on its way");
+        assert!(!signed.is_right(b"secret", &request, given), "a replay is rejected");
         let old = format!("1.a.{}", hex(b""));
         assert!(!signed.is_right(b"secret", &request, &old) && !signed.is_right(b"", &request, ""));
     }

@@ -49,20 +49,24 @@ impl TokenKey {
             _ => text,
         };
         if text.contains(char::is_whitespace) {
-            return Err("has more than one word: write the key alone".to_owned());
+            return Err("contains whitespace; the file must contain only the key".to_owned());
         }
         // Up to 2.1 the reference took what is no Base64 as it is.
         let key = base64::decoded(text).unwrap_or_else(|| text.as_bytes().to_vec());
         if key.len() < LEAST_BYTES {
             let found = key.len();
-            return Err(format!("has a key of {found} bytes: allowed are {LEAST_BYTES} or more"));
+            return Err(format!(
+                "contains a key of {found} bytes; at least {LEAST_BYTES} are required"
+            ));
         }
         let plain = String::from_utf8_lossy(&key);
         let is_printed = PRINTED.iter().any(|part| text.contains(part) || plain.contains(part));
         if is_printed || key.iter().collect::<BTreeSet<_>>().len() < LEAST_DIFFERENT {
-            return Err("has a key that anybody can read in documents, or guess: with it they would be any \
-                        user. Let clients log in anew instead"
-                .to_owned());
+            return Err(
+                "contains a publicly known or easily guessed key, which would allow forged \
+                 tokens; remove this setting and let clients log in again"
+                    .to_owned(),
+            );
         }
         Ok(Self(key.into()))
     }
@@ -103,13 +107,13 @@ mod tests {
             for text in
                 [key.to_owned(), format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n")]
             {
-                assert!(TokenKey::parse(&text).unwrap_err().contains("anybody"), "{text}");
+                assert!(TokenKey::parse(&text).unwrap_err().contains("publicly known"), "{text}");
             }
         }
         for short in ["", "c2hvcnQ=", "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MA=="] {
-            assert!(TokenKey::parse(short).unwrap_err().contains("32 or more"), "{short}");
+            assert!(TokenKey::parse(short).unwrap_err().contains("at least 32"), "{short}");
         }
-        assert!(TokenKey::parse("# the key\nabc").unwrap_err().contains("alone"));
+        assert!(TokenKey::parse("# the key\nabc").unwrap_err().contains("only the key"));
     }
 
     /// Tokens of the reference, by the length of their key: made with it.

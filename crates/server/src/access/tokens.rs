@@ -98,7 +98,8 @@ pub(crate) fn random_text(length: usize) -> Result<String, String> {
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0; 64];
-        rand::fill(&mut bytes).map_err(|_| "there are no random numbers".to_owned())?;
+        rand::fill(&mut bytes)
+            .map_err(|_| "the system random number generator failed".to_owned())?;
         // Those past the last multiple of 62 would make some letters more likely.
         let fair = bytes.iter().filter(|byte| **byte < 248);
         let letters = fair.filter_map(|byte| LETTERS.get(usize::from(*byte) % LETTERS.len()));
@@ -113,7 +114,7 @@ pub(crate) fn random_text(length: usize) -> Result<String, String> {
 /// As [`random_text`].
 pub(crate) fn random_id() -> Result<String, String> {
     let mut bytes = [0; ID_DIGITS / 2];
-    rand::fill(&mut bytes).map_err(|_| "there are no random numbers".to_owned())?;
+    rand::fill(&mut bytes).map_err(|_| "the system random number generator failed".to_owned())?;
     Ok(hex(&bytes))
 }
 
@@ -174,7 +175,7 @@ mod tests {
         assert_eq!(read(from_ref(&key), token, after), Err("token expired!"));
         let other = SigningKey::from(vec![0; 32]);
         assert_eq!(read(from_ref(&other), token, 1), Err("Invalid signature"));
-        assert!(read(&[other, key.clone()], token, 1).is_ok(), "two keys count");
+        assert!(read(&[other, key.clone()], token, 1).is_ok(), "any listed key is accepted");
         for header in ["eyJ0eXAiOiJKV1QiLCJhbGciOiJIUzI1NiJ9", "eyJhbGciOiJub25lIn0"] {
             let (_, rest) = token.split_once('.').unwrap();
             let changed = format!("{header}.{rest}");

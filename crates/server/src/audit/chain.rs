@@ -44,11 +44,11 @@ pub(crate) fn append(at: &Link, record: &Record) -> (String, Link) {
 /// # Errors
 /// What is wrong with it.
 pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link), &'static str> {
-    const CHANGED: &str = "was changed";
+    const CHANGED: &str = "hash mismatch; the record was modified";
     let (chain, rest) = line
         .strip_prefix(HEAD)
         .and_then(|rest| rest.split_at_checked(DIGITS))
-        .ok_or("is no line of the log")?;
+        .ok_or("malformed audit record")?;
     let body = format!("{{{}", rest.strip_prefix("\",").ok_or(CHANGED)?);
     if hex(digest(&SHA256, body.as_bytes()).as_ref()) != chain {
         return Err(CHANGED);
@@ -56,7 +56,7 @@ pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link)
     let ChainLine { after, number, record } = serde_json::from_str(&body).map_err(|_| CHANGED)?;
     match before {
         Some(before) if before.number + 1 != number || before.chain != after => {
-            Err("does not follow the one before it: some were taken out or written anew")
+            Err("broken hash chain; earlier records were removed or rewritten")
         }
         _ => Ok((record, Link { number, chain: chain.to_owned() })),
     }
@@ -89,7 +89,7 @@ pub(super) mod tests {
         assert_eq!(follow(None, &first).unwrap(), (record(1, "a"), at.clone()));
         assert_eq!(follow(Some(&at), &second).unwrap(), (record(2, "\"}{\n"), end.clone()));
         assert!(!second.contains('\n'));
-        assert!(follow(Some(&at), &third).unwrap_err().contains("taken out"));
+        assert!(follow(Some(&at), &third).unwrap_err().contains("broken hash chain"));
         assert!(follow(Some(&end), &second).is_err());
         for at in 0..second.len() {
             let mut bytes = second.clone().into_bytes();

@@ -102,21 +102,21 @@ pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<C
         for (at, line) in (1..).zip(lines(&path)?) {
             let link = match chain::follow(before.as_ref(), &line?) {
                 Ok((_, link)) => link,
-                Err(why) => return broken(records, format!("{name}, line {at} {why}")),
+                Err(why) => return broken(records, format!("{name}, line {at}: {why}")),
             };
             if at == 1 && link.number != begins {
                 let last = link.number.saturating_sub(1);
                 return broken(records, format!("{name}: records {begins} to {last} are missing"));
             }
             if remembered.is_some_and(|it| it.number == link.number && it.chain != link.chain) {
-                let why = "is not what the cluster remembers: it was written anew";
-                return broken(records, format!("{name}, line {at} {why}"));
+                let why = "hash differs from the replicated checkpoint; the log was rewritten";
+                return broken(records, format!("{name}, line {at}: {why}"));
             }
             (before, records) = (Some(link), records + 1);
         }
         // The oldest may have gone meanwhile, and the newest may have been begun just now.
         if records == records_before && begins != newest && path.exists() {
-            return broken(records, format!("{name}: all its records are missing"));
+            return broken(records, format!("{name}: all records are missing"));
         }
     }
     let last = before.map_or(0, |link| link.number);

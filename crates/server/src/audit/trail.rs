@@ -77,11 +77,14 @@ pub(crate) fn check(state: &State) -> ChainCheck {
             Ok((_, link)) => (before, records) = (Some(link), records + 1),
             Err(why) => {
                 let number = key.name.trim_start_matches(RECORDS).trim_start_matches('0');
-                return ChainCheck { records, fault: Some(format!("change {number} {why}")) };
+                return ChainCheck {
+                    records,
+                    fault: Some(format!("replicated record {number}: {why}")),
+                };
             }
         }
     }
     let is_whole = before == link(state, &head());
-    let fault = (!is_whole).then(|| "the last changes are missing".to_owned());
+    let fault = (!is_whole).then(|| "the newest replicated records are missing".to_owned());
     ChainCheck { records, fault }
 }

@@ -105,7 +105,7 @@ impl Writer {
                 self.lost.inc_by(record.count);
                 if !std::mem::replace(&mut self.is_failing, true) {
                     let directory = self.log.directory.display();
-                    tracing::error!(%error, %directory, "the audit log cannot be written");
+                    tracing::error!(%error, %directory, "cannot write the audit log; dropping events");
                 }
             }
         }
@@ -189,7 +189,10 @@ fn link_of(path: &Path, line: &str) -> io::Result<Link> {
     match serde_json::from_str(line) {
         Ok(link) => Ok(link),
         Err(_) => {
-            let text = format!("the last line of {} is damaged: move it away", path.display());
+            let text = format!(
+                "the last line of {} is corrupt; move the file out of the audit directory",
+                path.display()
+            );
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
         }
     }
@@ -299,7 +302,7 @@ mod tests {
         let mut anew = Log { at: Link::default(), file: None, ..log };
         ["a", "x", "c"].iter().for_each(|user| anew.append(&record(1, user)).unwrap());
         let fault = files::check(home.path(), Some(&end)).unwrap().fault.unwrap();
-        assert!(fault.contains("line 3") && fault.contains("remembers"), "{fault}");
+        assert!(fault.contains("line 3") && fault.contains("replicated checkpoint"), "{fault}");
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
             }
             let forgotten = instances::forget(&naming.node, &service, old, naming.deadline()).await;
             if let Err(error) = forgotten {
-                tracing::debug!(%service, %error, "not forgotten yet");
+                tracing::debug!(%service, %error, "cannot remove stale instance overrides; will retry");
             }
         }
     }

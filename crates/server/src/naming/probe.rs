@@ -114,7 +114,8 @@ async fn check(
     let verdict = schedule.lock().end(name, |probe| {
         if is_out_of_reach && !std::mem::replace(&mut probe.is_told, true) {
             let ip = &instance.ip;
-            tracing::warn!(%service, %ip, port, "not checked: the address is out of probe_networks, or a node's own");
+            tracing::warn!(%service, %ip, port, "health check skipped: the address is not allowed by probe_networks or belongs \
+                 to a cluster node");
         }
         probe.note(answer, begun.elapsed(), (pace, switches.check_times))
     });
@@ -122,13 +123,13 @@ async fn check(
     else {
         return;
     };
-    tracing::info!(%service, ip = %instance.ip, port = instance.port, is_healthy, "checked");
+    tracing::info!(%service, ip = %instance.ip, port = instance.port, is_healthy, "instance health changed");
     let place = (&*instance.ip, instance.port);
     if let Err(error) =
         write_health(&naming.node, service, place, is_healthy, naming.deadline()).await
     {
         // It is found out again by the next check.
-        tracing::warn!(%service, %error, "the health of an instance is not written");
+        tracing::warn!(%service, %error, "cannot store instance health");
     }
 }
 
@@ -296,7 +297,7 @@ mod tests {
         let answers = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             let length = stream.read(&mut [0; 4096]).await.unwrap();
-            assert!(length > 0, "a request");
+            assert!(length > 0, "empty request");
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.unwrap();
         };
         let ((), got) = tokio::join!(answers, http(here(port), "/ok", ""));

@@ -154,7 +154,10 @@ mod tests {
         ] {
             let found = async |counts| reach.places((host, port), counts, members).await.unwrap();
             assert_eq!(!found(true).await.is_empty(), want, "{host} {port}");
-            assert!(!found(false).await.is_empty(), "as before rights counted: {host} {port}");
+            assert!(
+                !found(false).await.is_empty(),
+                "allowed without access control: {host} {port}"
+            );
         }
     }
 }

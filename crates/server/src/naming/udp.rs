@@ -168,7 +168,9 @@ async fn open() -> UdpSocket {
     loop {
         match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
             Ok(socket) => return socket,
-            Err(error) => tracing::warn!(%error, "no UDP socket: clients of 1.x are not told"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot open a UDP socket for pushes to 1.x clients; retrying")
+            }
         }
         sleep(AGAIN).await;
     }
@@ -185,7 +187,7 @@ async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
                 Ok(()) => {
                     naming.metrics.udp.sent.inc();
                 }
-                Err(error) => tracing::debug!(%error, to = %who.address, "a list was not sent"),
+                Err(error) => tracing::debug!(%error, to = %who.address, "UDP push failed"),
             }
         }
         LeaseStep::GiveUp => {
@@ -199,7 +201,7 @@ async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
 async fn send(socket: &UdpSocket, to: SocketAddr, info: &[u8], id: u64) -> io::Result<()> {
     let datagram = datagram(info, id)?;
     if datagram.len() > MAX_BYTES {
-        return Err(io::Error::other("a list too long for a datagram"));
+        return Err(io::Error::other("the instance list exceeds the maximum UDP datagram size"));
     }
     socket.send_to(&datagram, to).await?;
     Ok(())
@@ -265,7 +267,7 @@ mod tests {
             assert_eq!(got.as_deref(), want, "{peer} {said}");
             let judged = UdpClient { is_judged: true, ..asker }.address();
             let want = want.filter(|_| said.is_empty() || said == peer.to_canonical().to_string());
-            assert_eq!(judged.map(|it| it.to_string()).as_deref(), want, "{peer} {said}, judged");
+            assert_eq!(judged.map(|it| it.to_string()).as_deref(), want, "{peer} {said}, enforced");
             assert_eq!(UdpClient { port: 0, ..asker }.address(), None);
         }
     }

@@ -41,7 +41,8 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
     let is_plain = |letter: char| !letter.is_control() && !letter.is_whitespace();
     if name.chars().count() > LONGEST_NAME || !name.chars().all(is_plain) {
         return refused(format!(
-            "{what}: up to {LONGEST_NAME} characters are allowed, without white space"
+            "{what} must be at most {LONGEST_NAME} characters long, without whitespace or \
+             control characters"
         ));
     }
     Ok(())
@@ -51,7 +52,10 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
 pub(super) fn check_user_name(name: &str) -> Result<(), EditError> {
     check_name("username", name)?;
     if [ANONYMOUS, DNS, "operator", "cluster-secret"].contains(&name) {
-        return refused(format!("{name} is a reserved name: grant its rights to the role {name}"));
+        return refused(format!(
+            "username {name} is reserved; to allow anonymous or DNS access, grant permissions to \
+             the role {ANONYMOUS} or {DNS}"
+        ));
     }
     Ok(())
 }
@@ -113,8 +117,8 @@ pub(crate) async fn create_first(edit: Edit<'_>, password: &str) -> Result<bool,
         }
         if state.cell(&user_cell(FIRST)).is_some() {
             return refused(format!(
-                "user {FIRST} is there, and is disabled or no administrator: quorate user enable {FIRST}, \
-                 or remove it first"
+                "user {FIRST} exists but is disabled or is not an administrator; run `quorate \
+                 user enable {FIRST}`, or remove the user first"
             ));
         }
         let credentials = vec![credential.clone()];
@@ -237,7 +241,9 @@ pub(crate) async fn set_disabled(
             return refused(format!("user {name} not exist!"));
         };
         if is_disabled && is_last_admin(state, name, &user) {
-            return refused(format!("cannot disable admin: {name}"));
+            return refused(format!(
+                "cannot disable admin: {name} is the last enabled administrator"
+            ));
         }
         // Tokens name the credential that they were made with.
         for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
@@ -353,10 +359,12 @@ pub(crate) async fn grant(
     let permission = &Permission { resource: resource.to_owned(), action: action.clone() };
     let is_action = |letter: char| records::ACTIONS.contains(letter);
     if action.is_empty() || !action.chars().all(is_action) {
-        return refused(format!("action {action:?}: allowed are r, w, a and several of them"));
+        return refused(format!(
+            "invalid action {action:?}: use r, w, a or a combination such as rw"
+        ));
     }
     if resource.is_empty() || resource.len() > LONGEST_RESOURCE {
-        return refused(format!("resource: 1 to {LONGEST_RESOURCE} bytes are allowed"));
+        return refused(format!("resource must be 1 to {LONGEST_RESOURCE} bytes long"));
     }
     if is_unmatchable_lock(resource) {
         return refused(format!(
@@ -413,7 +421,7 @@ pub(crate) async fn create_token(
     lifetime: Option<Duration>,
 ) -> Result<String, EditError> {
     if lifetime.is_some_and(|lifetime| lifetime.is_zero() || lifetime > LONGEST_TOKEN) {
-        return refused("a token counts for 366 days at most");
+        return refused("token lifetime must be greater than zero and at most 366 days");
     }
     let token = FreshToken::make()?;
     let lifetime_ms = lifetime.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));

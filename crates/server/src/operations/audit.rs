@@ -66,7 +66,7 @@ pub(crate) async fn list(node: &Node, wanted: AuditFilter) -> AuditPage {
     let ((answers, silent_nodes), agreed) = tokio::join!(asked, agreed);
     let answers: Vec<(Vec<Record>, bool)> = answers;
     let (mut records, mut is_cut) = agreed.unwrap_or_else(|error| {
-        tracing::error!(%error, "what nodes agree upon is missing from an answer of the audit log");
+        tracing::error!(%error, "cannot read replicated audit records; the response is incomplete");
         (Vec::new(), true)
     });
     for (of_node, is_node_cut) in answers {
@@ -117,7 +117,7 @@ fn of_history(state: &State, wanted: &AuditFilter, into: &mut Vec<Record>) -> bo
         let history = match stub.read() {
             Ok(history) => history,
             Err(error) => {
-                tracing::error!(%error, key = %stub.key.place(), "history cannot be read for the audit log");
+                tracing::error!(%error, key = %stub.key.place(), "cannot read a history entry for the audit log");
                 is_cut = true;
                 continue;
             }
@@ -191,7 +191,7 @@ async fn is_whole(node: &Node, audit: &Arc<Audit>) -> bool {
         Err(error) => Some(error.to_string()),
     };
     if let Some(fault) = &fault {
-        tracing::error!("the audit log of this node is not whole: {fault}");
+        tracing::error!(error = fault, "audit log integrity check failed on this node");
     }
     fault.is_none()
 }
@@ -217,7 +217,9 @@ pub(crate) async fn tend(node: Node, audit: Arc<Audit>) {
         let write = Command::WriteCells(vec![trail::remember(&audit.node, &end)]);
         match propose(&node, Subject::Access, write, Instant::now() + PATIENCE).await {
             Ok(_) => told = Some(end),
-            Err(error) => tracing::debug!(%error, "how far the audit log is, is said later"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot replicate the audit log checkpoint; will retry")
+            }
         }
     }
 }

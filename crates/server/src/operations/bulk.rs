@@ -57,7 +57,11 @@ impl Broken {
     /// The text for the client.
     pub(crate) fn text(&self) -> String {
         let text = self.failure.text().unwrap_or_default();
-        if self.done == 0 { text } else { format!("{text}; {} were done before", self.done) }
+        if self.done == 0 {
+            text
+        } else {
+            format!("{text}; {} changes were applied before this error", self.done)
+        }
     }
 }
 

@@ -115,7 +115,7 @@ mod tests {
             counts.into_iter().map(|(ip, count)| (ip, count.has_read)).collect::<Vec<_>>()
         };
         fetched.note(&key("k"), || "a", Revision(5));
-        assert_eq!(counted("k"), [("b".to_owned(), false)], "nobody waits");
+        assert_eq!(counted("k"), [("b".to_owned(), false)], "the key is not tracked");
         fetched.watch(&[key("k")]);
         for (ip, revision) in [("a", 5), ("a", 4), ("b", 6), ("c", 4)] {
             fetched.note(&key("k"), || ip, Revision(revision));

@@ -30,32 +30,42 @@ fn check(issuer: &Issuer) -> Result<(), EditError> {
     if url != DIRECTORY {
         WebAddress::parse(url).map_err(|error| EditError::Refused(error.to_string()))?;
     } else if !audience.is_empty() {
-        return refused("users of a directory have no audience");
+        return refused("an LDAP role mapping cannot have an audience");
     } else if *is_for_login {
-        return refused("users of a directory log in with their password");
+        return refused(
+            "an LDAP role mapping cannot use --login; LDAP users log in with a password",
+        );
     } else if let Some(name) = claims.keys().find(|it| !["iss", "sub", GROUPS].contains(&&***it)) {
-        return refused(format!("users of a directory have no claim {name}: use sub or {GROUPS}"));
+        return refused(format!("unsupported LDAP claim {name:?}; use sub or {GROUPS}"));
     }
     let audience = Some(audience).filter(|_| url != DIRECTORY);
     let mut texts = audience.into_iter().chain(claims.iter().flat_map(|(name, it)| [name, it]));
     if texts.any(|text| text.trim().is_empty() || text.len() > LONGEST_TEXT) {
-        return refused(format!("texts of 1 to {LONGEST_TEXT} bytes are allowed"));
+        return refused(format!(
+            "the audience, claim names and claim patterns must be 1 to {LONGEST_TEXT} bytes long \
+             and not blank"
+        ));
     }
     // Of large issuers anybody has tokens.
     let parts = [claims.len(), roles.len()];
     if parts.iter().any(|count| !(1..=MOST_PARTS).contains(count)) {
-        return refused(format!("1 to {MOST_PARTS} claims and roles are allowed"));
+        return refused(format!(
+            "an issuer needs 1 to {MOST_PARTS} claims and 1 to {MOST_PARTS} roles"
+        ));
     }
     if !scopes.is_empty() && !is_for_login {
-        return refused("scopes are for those who log in by browser (--login)");
+        return refused("scopes require --login");
     }
     if scopes.len() > MOST_PARTS || !scopes.iter().all(|scope| is_scope(scope)) {
-        return refused(format!("up to {MOST_PARTS} scopes of plain letters are allowed"));
+        return refused(format!(
+            "at most {MOST_PARTS} scopes are allowed, each of 1 to {LONGEST_TEXT} printable \
+             ASCII characters without spaces, double quotes or backslashes"
+        ));
     }
     check_auth_params(issuer)?;
     roles.iter().try_for_each(|role| check_name("role", role))?;
     if roles.contains(ADMIN_ROLE) {
-        return refused(format!("role '{ADMIN_ROLE}' is for users of this cluster alone"));
+        return refused(format!("role '{ADMIN_ROLE}' can be assigned only to local users"));
     }
     Ok(())
 }
@@ -124,7 +134,9 @@ pub(crate) async fn add(
             return refused(format!("issuer '{name}' already exists"));
         }
         if records::issuers(state).count() >= MOST {
-            return refused(format!("there are {MOST} issuers, and may be no more"));
+            return refused(format!(
+                "cannot add issuer '{name}': the limit of {MOST} issuers has been reached"
+            ));
         }
         let mut writes = vec![put(issuer_cell(name), issuer, None)];
         // They are listed from then on.

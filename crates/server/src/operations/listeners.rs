@@ -102,7 +102,7 @@ pub(crate) async fn told(node: &Node, revision: Revision) -> Result<(), String> 
     let deadline = Instant::now() + COUNTED_WITHIN;
     node.wait_revision(revision, deadline).await.map_err(|error| error.to_string())?;
     let settled = timeout_at(deadline, node.announce_queue().settled()).await;
-    settled.map_err(|_| "the listeners are being told".to_owned())
+    settled.map_err(|_| "timed out waiting for listeners to be notified".to_owned())
 }
 
 /// Counts the listeners of a key at this node, and those that `is_current` says are so.
@@ -269,7 +269,7 @@ pub(crate) struct Reached {
     pub(crate) silent_nodes: usize,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 pub(crate) const fn is_none(count: &usize) -> bool {
     *count == 0
 }

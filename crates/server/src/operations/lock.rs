@@ -209,7 +209,7 @@ async fn tidy_once(node: &Node) -> bool {
         // One of them was taken at this moment: the others go next time.
         Err(Failure::Exists { .. }) => false,
         Err(error) => {
-            tracing::warn!(%error, "expired locks were not removed");
+            tracing::warn!(%error, "cannot remove expired locks");
             false
         }
     }

@@ -52,7 +52,7 @@ pub(crate) async fn begin(edit: Edit<'_>, arrived: &IssuerLogin) -> Option<Strin
     match written.await {
         Ok((id, _)) => id,
         Err(failure) => {
-            tracing::warn!(%failure, "an issuer will not be asked again about who has logged in");
+            tracing::warn!(%failure, "cannot store the OIDC refresh token; this login will not be revalidated");
             None
         }
     }
@@ -90,10 +90,7 @@ pub(crate) async fn follow(node: &Node, access: &Access) {
         let silent: Vec<String> = answers.into_iter().flatten().collect();
         if let Some(why) = silent.first() {
             let people = silent.len();
-            tracing::warn!(
-                people,
-                "issuers do not say whether these may still come in, so they may: {why}"
-            );
+            tracing::warn!(people, error = why, "cannot revalidate OIDC logins; they remain valid");
         }
     }
 }
@@ -132,10 +129,7 @@ async fn ask(node: &Node, access: &Access, person: String, silences: &Silences) 
     });
     match ended.await {
         Ok(true) => {
-            tracing::info!(
-                name = next.name,
-                "logins end, for their issuer has taken its word back: {why}"
-            );
+            tracing::info!(name = next.name, reason = why, "OIDC login revoked");
             None
         }
         Ok(false) => None,
@@ -195,7 +189,7 @@ mod tests {
             let mut state = State::default();
             apply(&mut state, (1, 0), kept(hours));
             assert_eq!(records::people_asked_about(&state).collect::<Vec<_>>(), ["p"]);
-            assert_eq!(end(&state, 0), [], "another login has brought this one");
+            assert_eq!(end(&state, 0), [], "a newer login replaced the refresh token");
             let writes = end(&state, 1);
             apply(&mut state, (2, now), writes);
             assert_eq!(records::people_asked_about(&state).count(), 0);

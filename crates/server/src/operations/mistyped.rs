@@ -17,7 +17,10 @@ pub(crate) fn given_role(node: &Node, role: &str) -> Option<String> {
     let state = node.store().freeze();
     permissions(&state, role).is_empty().then(|| {
         other_role(&state, role).unwrap_or_else(|| {
-            format!("role {role} has no permissions: quorate role grant {role} RESOURCE ACTIONS")
+            format!(
+                "role {role} has no permissions; add one with `quorate role grant {role} \
+                 RESOURCE ACTIONS`"
+            )
         })
     })
 }
@@ -27,8 +30,12 @@ pub(crate) fn of_token(node: &Node, name: &str, roles: &BTreeSet<String>) -> Opt
     let user: Option<User> = node.store().look(|state| records::read(state, &user_cell(name)));
     let held = user.map(|user| user.roles).unwrap_or_default();
     let others: Vec<&str> = roles.difference(&held).map(String::as_str).collect();
-    (!others.is_empty())
-        .then(|| format!("the user has not the role {}: nothing comes of it", others.join(", ")))
+    (!others.is_empty()).then(|| {
+        format!(
+            "user {name} does not have role {}, so the token gets no permissions from it",
+            others.join(", ")
+        )
+    })
 }
 
 /// Of a permission that was granted.
@@ -65,5 +72,7 @@ fn in_other_case<'a>(
     known: impl IntoIterator<Item = &'a str>,
 ) -> Option<String> {
     let other = known.into_iter().find(|it| *it != name && it.eq_ignore_ascii_case(name))?;
-    Some(format!("{what} {name} is not {what} {other}: letter case counts"))
+    Some(format!(
+        "{what} {name} differs from {what} {other} only in case; names are case-sensitive"
+    ))
 }

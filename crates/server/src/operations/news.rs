@@ -456,7 +456,7 @@ mod tests {
         for (thing, now) in [("a", 11), ("b", 11), ("a", 20), ("c", 15)] {
             noted.note(service(thing), now);
         }
-        assert_eq!(noted.last, 21, "numbers never fall");
+        assert_eq!(noted.last, 21, "sequence numbers never decrease");
         for (after, want) in [(10, "a b c"), (11, "a b c"), (12, "a c"), (20, "c"), (21, "")] {
             let (services, again) = told(&noted, after);
             assert_eq!((services.join(" ").as_str(), again), (want, 0), "{after}");

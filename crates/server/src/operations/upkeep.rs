@@ -41,15 +41,17 @@ pub(crate) async fn tend(node: &Node, access: &Access) {
             match propose(node, Subject::Access, command, Instant::now() + LIMIT).await {
                 // One of them was written anew at this moment: the others go next time.
                 Ok(_) | Err(Failure::Exists { .. }) => {}
-                Err(error) => tracing::warn!(%error, "what has ended is not removed"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot remove expired tokens, logins and services")
+                }
             }
         }
         if is_key_old(&state, now) {
             let actor = Actor { client: "the server".to_owned(), ..Actor::default() };
             let edit = Edit { node, access, actor: &actor, deadline: Instant::now() + LIMIT };
             match rotate_keys(edit).await {
-                Ok(()) => tracing::info!("tokens are signed with another key from now on"),
-                Err(error) => tracing::warn!(?error, "the key that signs tokens is old"),
+                Ok(()) => tracing::info!("token signing key rotated"),
+                Err(error) => tracing::warn!(?error, "cannot rotate the token signing key"),
             }
         }
     }

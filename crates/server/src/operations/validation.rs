@@ -95,7 +95,7 @@ impl Rules {
                 let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
                 let validator = options
                     .build(&schema)
-                    .map_err(|error| format!("the schema of {data_id}: {error}"))?;
+                    .map_err(|error| format!("invalid schema for {data_id}: {error}"))?;
                 Ok((TextMatcher::like(&data_id), TextMatcher::like(&group), validator))
             })
             .collect::<Result<_, String>>()?;
@@ -127,7 +127,10 @@ impl Rules {
                     })
                     .collect();
                 if !mistakes.is_empty() {
-                    return Err(format!("not as its schema wants it: {}", mistakes.join("; ")));
+                    return Err(format!(
+                        "content does not match the schema: {}",
+                        mistakes.join("; ")
+                    ));
                 }
             }
         }
@@ -197,20 +200,20 @@ pub(crate) async fn check(
     let copy = content.clone();
     if of_rules == *key {
         let read = off_thread(content.len(), move || Rules::read(&copy).map(drop)).await;
-        return read.map_err(|why| refused(format!("invalid rules of validation : {why}")));
+        return read.map_err(|why| refused(format!("invalid validation rules: {why}")));
     }
     let (Some(rules), _) = node.store().config(&of_rules) else { return Ok(()) };
     let rules = match ready(rules.md5(), &rules.content()) {
         Ok(rules) => rules,
         // They came before this release knew the form: no reason to refuse everything.
         Err(why) => {
-            tracing::warn!(key = %of_rules, why, "the rules of validation cannot be read");
+            tracing::warn!(key = %of_rules, why, "invalid validation rules; skipping validation");
             return Ok(());
         }
     };
     let of = key.clone();
     let checked = off_thread(content.len(), move || rules.check(&of, kind, &copy)).await;
-    checked.map_err(|why| refused(format!("invalid content of {} : {why}", key.data_id())))
+    checked.map_err(|why| refused(format!("validation failed for {}: {why}", key.data_id())))
 }
 
 /// Checks so many bytes here, or on a thread of their own when they are many.
@@ -259,10 +262,13 @@ mod tests {
         let schema = "{\"schemas\": [{\"dataId\": \"a\", \"schema\": {\"type\": \"object\"}}]}";
         for rules in [well_formed, schema] {
             let why = check(rules, "a", "json", "\u{feff}{}").unwrap_err();
-            assert!(why.contains("it begins with a byte order mark"), "{why}");
+            assert!(why.contains("content starts with a byte order mark"), "{why}");
         }
         let fault = mistake(ContentType::parse_or_text("json"), "\u{feff}{").unwrap();
-        assert!(!fault.text.contains("byte order mark"), "there is something else: {fault:?}");
+        assert!(
+            !fault.text.contains("byte order mark"),
+            "another error takes precedence: {fault:?}"
+        );
     }
 
     /// The reader's own bounds multiply.
@@ -344,12 +350,12 @@ mod tests {
         }
         assert_eq!(mistake(ContentType::Text, "{"), None);
         let twice = mistake(ContentType::parse_or_text("yaml"), "a: 1\na: 2\n").unwrap();
-        assert_eq!(twice.text, "no YAML: duplicate mapping key `a` is not allowed here");
+        assert_eq!(twice.text, "invalid YAML: duplicate mapping key `a` is not allowed here");
         for kind in ["json", "yaml", "xml"] {
             let text = mistake(ContentType::parse_or_text(kind), "[<").expect(kind).text;
             assert!(
                 !text.contains("line") && !text.contains(":1"),
-                "the place stands beside it: {text}"
+                "the message must not repeat the position: {text}"
             );
         }
     }

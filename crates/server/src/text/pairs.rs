@@ -285,7 +285,7 @@ pub(crate) fn fuzz_form(bytes: &[u8]) {
             assert_eq!(
                 decode(encoded.as_bytes()).as_deref(),
                 Ok(&*value),
-                "what is encoded decodes"
+                "encoding must round-trip"
             );
         }
     }

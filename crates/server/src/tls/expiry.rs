@@ -48,7 +48,8 @@ impl Expiry {
         let expiry = Self::default();
         registry.sub_registry_with_prefix("quorate").register(
             "certificate_expires_timestamp_seconds",
-            "When the certificate that ends first in the file of a setting does so, in seconds since 1970",
+            "Earliest expiry (Unix time) among the certificates in the file that the setting \
+             names",
             expiry.ends.clone(),
         );
         Arc::new(expiry)
@@ -84,9 +85,9 @@ impl Expiry {
             }
             *told = Some(now);
             news.push(match left {
-                ..0 => format!("{setting}: the certificate of {subject} has ended: renew it"),
+                ..0 => format!("{setting}: certificate {subject:?} has expired; renew it"),
                 _ => format!(
-                    "{setting}: the certificate of {subject} ends in {} days: renew it",
+                    "{setting}: certificate {subject:?} expires in {} days; renew it",
                     left / DAY_SECONDS
                 ),
             });
@@ -132,8 +133,8 @@ mod tests {
         let when: Vec<_> = told.iter().map(|(hours_left, _)| *hours_left).collect();
         let days: Vec<_> = (0..15).map(|day| 14 * 24 - 1 - day * 24).collect();
         assert_eq!(when, days);
-        assert!(told[0].1.contains("ends in 13 days"), "{}", told[0].1);
-        assert!(told[14].1.contains("has ended"), "{}", told[14].1);
+        assert!(told[0].1.contains("expires in 13 days"), "{}", told[0].1);
+        assert!(told[14].1.contains("has expired"), "{}", told[14].1);
         // Read again, it is no news; renewed, it is.
         expiry.note("tls_certificate_file", &[fixture("server.pem"), fixture("ca.pem")]);
         assert_eq!(expiry.news(end), Vec::<String>::new());

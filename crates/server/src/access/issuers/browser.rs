@@ -131,7 +131,9 @@ impl Access {
         let all = self.entries();
         let found = all.iter().find(|(known, it)| known == name && it.is_for_login);
         let Some((_, issuer)) = found.cloned() else {
-            return Err(NoLogin::Refused(format!("nobody logs in at {name:?}")));
+            return Err(NoLogin::Refused(format!(
+                "issuer {name:?} does not exist or does not allow browser login"
+            )));
         };
         let same = |it: &Issuer| it.url == issuer.url && it.audience == issuer.audience;
         let same = all.into_iter().map(|(_, it)| it).filter(same).collect();
@@ -218,21 +220,25 @@ impl Access {
         let Returned { kept, code, state, iss } = returned;
         let refused = |why: &str| NoLogin::Refused(format!("{}: {why}", kept.issuer));
         if !bool::from(state.as_bytes().ct_eq(kept.state.as_bytes())) {
-            return Err(refused("the answer belongs to another login (state)"));
+            return Err(refused(
+                "the authorization response does not match this login request (state)",
+            ));
         }
         let (issuer, entries) = self.login_issuer(&kept.issuer)?;
         if iss.as_ref().is_some_and(|iss| *iss != issuer.url) {
-            return Err(refused("the answer is of another issuer (iss)"));
+            return Err(refused("the authorization response is from a different issuer (iss)"));
         }
         // No user here has a name with a space.
         let guessed = format!("issuer {}", kept.issuer);
         if self.passwords.guesses_too_much(&guessed, from) {
-            return Err(refused("too many wrong codes came from this address: try again later"));
+            return Err(refused(
+                "too many invalid authorization codes from this address; try again later",
+            ));
         }
         let about = self.issuers.about(&issuer.url).await?;
         let says_who = about.authorization_response_iss_parameter_supported;
         if iss.is_none() && (says_who || self.has_several_issuers()) {
-            return Err(refused("the answer does not say of which issuer it is (iss)"));
+            return Err(refused("the authorization response does not identify its issuer (iss)"));
         }
         let page = &self.return_address(console, &kept.issuer, &about);
         let late = || NoLogin::Issuer(format!("{}: no response within {PATIENCE:?}", kept.issuer));
@@ -246,8 +252,7 @@ impl Access {
             }
             let tokens = tokens.map_err(failed)?;
             let read = self.read_id_token(&tokens.id_token, &issuer).await;
-            let mut said =
-                read.map_err(|why| refused(&format!("its ID token is not taken: {why}")))?;
+            let mut said = read.map_err(|why| refused(&format!("invalid ID token: {why}")))?;
             said.belongs(&issuer.audience, &kept.nonce).map_err(refused)?;
             let is_enough = said.has_all(&entries);
             let is_whole = is_enough && said.called().is_some();
@@ -287,7 +292,7 @@ impl Access {
         issuer: &Issuer,
     ) -> Result<IssuerClaims, &'static str> {
         if !Issuers::is_theirs(token) {
-            return Err("it is not signed with RS256 or ES256");
+            return Err("the token is not signed with RS256 or ES256");
         }
         let read = || self.issuers.read(token, std::slice::from_ref(issuer), Instant::now());
         match read() {
@@ -320,7 +325,7 @@ impl Access {
         let key = self.keys(&view.state).into_iter().next();
         let token = key
             .and_then(|key| key.sign(&claims))
-            .ok_or_else(|| refused("no token can be signed"))?;
+            .ok_or_else(|| refused("cannot sign the login token"))?;
         Ok((claims.sub, LoggedIn { token, ttl, is_admin: session.rights.is_admin() }))
     }
 }

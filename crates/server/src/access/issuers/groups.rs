@@ -9,8 +9,8 @@ pub(super) const GROUP_OVERAGE: &str = "the provider omitted the groups claim be
     too many groups (group overage); in Entra ID, emit only the groups assigned to the application, or \
     match app roles instead";
 
-const GROUP_PATH: &str = "no issuer's entry fits the token: its groups claim contains paths; match the \
-    full path, as in groups=/parent/child";
+const GROUP_PATH: &str = "no role mapping matches the token's claims: the groups claim contains paths; match the full \
+     path, as in groups=/parent/child";
 
 impl IssuerClaims {
     /// Returns true if the provider replaced the groups with a marker, as Entra ID does for a user in

@@ -89,7 +89,7 @@ impl Access {
     ) -> Later {
         let silent = |why: &str| Later::Silent(why.to_owned());
         let Some(said) = IssuerClaims::of_credential(&login.said) else {
-            return silent("what was kept is not understood");
+            return silent("the stored login record is malformed");
         };
         let same = |it: &Issuer| it.url == said.text("iss") && it.audience == said.text("aud");
         let Some((_, issuer)) = self.entries().into_iter().find(|(_, it)| same(it)) else {
@@ -97,15 +97,15 @@ impl Access {
             return Later::Same(None);
         };
         if silences.are_enough(&issuer.url) {
-            return silent("it is silent");
+            return silent("skipped after repeated timeouts of the OIDC provider");
         }
         let (person, secrets) = (said.person(), &self.settings.secrets);
         let Some(refresh_token) = seal::open(secrets, &person, &kept.sealed) else {
-            return silent("it was kept with another secret of the cluster");
+            return silent("cannot decrypt the refresh token with the configured cluster secrets");
         };
         let Ok(asked) = timeout(PATIENCE, self.renew(&issuer, &refresh_token)).await else {
             silences.note(&issuer.url, true);
-            return silent("it is silent");
+            return silent("the token refresh request timed out");
         };
         let (about, tokens) = match asked {
             Ok(renewed) => renewed,
@@ -119,7 +119,9 @@ impl Access {
             Ok(Some(reason)) => return Later::Over(reason.to_owned()),
             Ok(None) => {}
             // The refresh token counts, and the next one must not be lost.
-            Err(why) => tracing::debug!("an issuer says nothing more of a person: {why}"),
+            Err(why) => {
+                tracing::debug!(error = %why, "cannot fetch the user's current OIDC claims")
+            }
         }
         let next = Some(&tokens.refresh_token);
         let next = next.filter(|next| !next.is_empty() && **next != refresh_token);

@@ -116,7 +116,8 @@ impl IssuerClaims {
             }
         }
         let entries = records::issuers(state).map(|(name, issuer, _)| (name, issuer));
-        let (user, roles) = self.grants(entries).ok_or("no issuer's entry fits the token")?;
+        let (user, roles) =
+            self.grants(entries).ok_or("no role mapping matches the token's claims")?;
         let rights = Arc::new(rights_of(state, roles.iter().map(String::as_str)));
         let (user, credential, until) =
             (user.into(), self.credential().into(), until.min(self.until()));
@@ -150,13 +151,13 @@ impl IssuerClaims {
     pub(super) fn belongs(&self, client: &str, nonce: &str) -> Result<(), &'static str> {
         let is_it = |claim: &str, want: &str| self.0.get(claim).is_some_and(|it| it == want);
         if self.subject().is_empty() {
-            return Err("its ID token names nobody (sub)");
+            return Err("the ID token has no subject (sub)");
         }
         if !is_it("nonce", nonce) {
-            return Err("its ID token belongs to another login (nonce)");
+            return Err("the ID token does not match this login request (nonce)");
         }
         if self.0.get("azp").is_some() && !is_it("azp", client) {
-            return Err("its ID token was made for another client (azp)");
+            return Err("the ID token was issued to a different client (azp)");
         }
         Ok(())
     }
@@ -173,7 +174,7 @@ impl IssuerClaims {
     /// It is somebody else.
     pub(super) fn learn(&mut self, more: Value) -> Result<(), &'static str> {
         if more.get("sub").and_then(Value::as_str) != Some(self.subject()) {
-            return Err("it tells of somebody else than its ID token does (sub)");
+            return Err("the UserInfo response and the ID token have different subjects (sub)");
         }
         if let (Value::Object(said), Value::Object(more)) = (&mut self.0, more) {
             for (claim, value) in more {

@@ -48,7 +48,7 @@ fn keys_are_fetched_once_a_minute_and_kept_for_a_day() {
     let known = ["a", "b", "secret", "other", "long", "new"].map(|id| knows(id, second));
     assert_eq!(known, [true, false, false, false, false, false]);
     // It signs with another key from now on.
-    assert!(!want(minute), "it was asked less than a minute ago");
+    assert!(!want(minute), "the last fetch was less than a minute ago");
     assert!(want(second + minute));
     take(Ok(keys(&["b"])), second + minute);
     assert_eq!([knows("a", minute * 2), knows("b", minute * 2)], [false, true]);
@@ -176,9 +176,9 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
         |entries: &[Issuer]| brief.grants(entries.iter().map(|entry| ("sso", entry.clone())));
     assert_eq!(granted(&entries), Some(("sso a@b (7)".to_owned(), roles)));
     let for_jobs = entries.clone().map(|entry| Issuer { is_for_login: false, ..entry });
-    assert_eq!(granted(&for_jobs), None, "the entry by which the person came is gone");
+    assert_eq!(granted(&for_jobs), None, "no role mapping allows browser login");
     let with_more = entry(&[("groups", "ops-*"), ("email", "*")]);
-    assert_eq!(granted(&[with_more]), None, "all log in anew");
+    assert_eq!(granted(&[with_more]), None, "a new claim requires a new login");
 
     // What is proven stays whole, whatever somebody is called.
     let subject = "7".repeat(70);

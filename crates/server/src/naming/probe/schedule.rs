@@ -55,7 +55,10 @@ impl Probe {
             ProbeResult::Down => pace.max,
             ProbeResult::NotAsked => return None,
         };
-        #[expect(clippy::cast_precision_loss, reason = "some seconds in milliseconds")]
+        #[expect(
+            clippy::cast_precision_loss,
+            reason = "the values are a few thousand milliseconds"
+        )]
         let (old, new) = (self.pause_ms as f32, took_ms as f32);
         let next = Duration::from_secs_f32(
             (pace.factor * old + (1.0 - pace.factor) * new).clamp(0.0, 600_000.0) / 1000.0,
@@ -195,7 +198,7 @@ mod tests {
             let taken = schedule.take(state, Duties::new(1, vec![1]), now, at_most);
             taken.into_iter().map(|(name, ..)| name).collect::<Vec<_>>()
         };
-        assert!(take(&mut schedule, &state, after(1), 9).is_empty(), "none has begun to listen");
+        assert!(take(&mut schedule, &state, after(1), 9).is_empty(), "the first check is delayed");
         let first = take(&mut schedule, &state, after(8), 1);
         let second = take(&mut schedule, &state, after(8), 9);
         let mut both = [first, second].concat();
@@ -206,16 +209,22 @@ mod tests {
         assert!(take(&mut schedule, &state, after(4), 9).is_empty());
         change(&mut state, 81, false);
         assert_eq!(take(&mut schedule, &state, after(60), 9), [Arc::clone(&names[0])]);
-        assert!(schedule.end(&names[1], |_| ()).is_none(), "it is gone");
+        assert!(schedule.end(&names[1], |_| ()).is_none(), "the instance was removed");
         change(&mut state, 81, true);
-        assert!(take(&mut schedule, &state, after(60), 9).is_empty(), "it has only come back");
-        assert!(schedule.end(&names[1], |_| ()).is_none(), "that was its forerunner's check");
+        assert!(
+            take(&mut schedule, &state, after(60), 9).is_empty(),
+            "a re-registered instance waits for its first check"
+        );
+        assert!(
+            schedule.end(&names[1], |_| ()).is_none(),
+            "the check belongs to the earlier registration"
+        );
         let again = take(&mut schedule, &state, after(120), 9);
-        assert_eq!(again, [Arc::clone(&names[1])], "once, and the other is still being checked");
+        assert_eq!(again, [Arc::clone(&names[1])], "the other instance is still being checked");
         schedule.end(&names[1], |_| ());
         schedule.end(&names[0], |_| ());
         let taken = schedule.take(&state, Duties::new(1, vec![2]), after(600), 9);
-        assert!(taken.is_empty(), "another node takes care of it");
+        assert!(taken.is_empty(), "the instances are assigned to another node");
     }
 
     #[test]

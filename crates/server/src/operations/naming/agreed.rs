@@ -62,7 +62,9 @@ fn scalar<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, 
         Value::String(text) => Some(text),
         Value::Number(number) => Some(number.to_string()),
         Value::Bool(flag) => Some(flag.to_string()),
-        Value::Array(_) | Value::Object(_) => return Err(Error::custom("no text")),
+        Value::Array(_) | Value::Object(_) => {
+            return Err(Error::custom("expected a string, number or boolean"));
+        }
     })
 }
 
@@ -172,7 +174,7 @@ fn read<T: DeserializeOwned>(cell: &Cell) -> Option<Agreed<T>> {
     match serde_json::from_slice(&cell.value) {
         Ok(value) => Some(Agreed { value, at: cell.modify_revision }),
         Err(error) => {
-            tracing::error!(%error, revision = %cell.modify_revision, "a cell cannot be read");
+            tracing::error!(%error, revision = %cell.modify_revision, "malformed naming record; ignoring it");
             None
         }
     }
@@ -348,7 +350,10 @@ mod tests {
         let made = Proposal { id: ProposalId::default(), time: Stamp::at(1000), command };
         state.apply(Revision(1), &made);
         let seen = |instances| ServiceView { instances, ..ServiceView::default() };
-        assert!(!look_in(&state, &service, seen(Vec::new())).is_ephemeral, "as it was made");
+        assert!(
+            !look_in(&state, &service, seen(Vec::new())).is_ephemeral,
+            "the configured kind applies"
+        );
         let instance = Instance {
             ip: "10.0.0.1".into(),
             port: 80,
@@ -359,7 +364,10 @@ mod tests {
             metadata: Metadata::default(),
             id: InstanceId::Simple,
         };
-        assert!(look_in(&state, &service, seen(vec![instance])).is_ephemeral, "as its instance");
+        assert!(
+            look_in(&state, &service, seen(vec![instance])).is_ephemeral,
+            "the instance's kind applies"
+        );
     }
 
     #[test]

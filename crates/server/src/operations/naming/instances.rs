@@ -211,7 +211,7 @@ impl LastOverlays {
         if !said.is_empty()
             && let Err(error) = forget(node, key, said, deadline).await
         {
-            tracing::debug!(service = %**key, %error, "not forgotten yet");
+            tracing::debug!(service = %**key, %error, "cannot remove stale instance overrides; will retry");
         }
     }
 }

@@ -38,7 +38,12 @@ fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>
     let find = |place: &Place| {
         let found = held.iter().find(|it| it.place() == *place).cloned();
         let Place { ip, port, cluster } = place;
-        let absent = || format!("there is no instance {ip}:{port} in the cluster {cluster}");
+        let absent = || {
+            format!(
+                "instance {ip}:{port} not found in cluster {cluster} of service {}",
+                key.grouped()
+            )
+        };
         found.ok_or_else(|| NamingError::not_found(NamingCode::NoInstance, absent()))
     };
     places.iter().map(find).collect()

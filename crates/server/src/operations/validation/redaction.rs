@@ -167,6 +167,6 @@ mod tests {
         }
         let pin = "123456789012345678901234567890";
         let text = error(well_formed, "toml", &format!("pin = {pin}")).unwrap();
-        assert_eq!(text, "no TOML: value out of range at line 1, column 7");
+        assert_eq!(text, "invalid TOML: value out of range at line 1, column 7");
     }
 }

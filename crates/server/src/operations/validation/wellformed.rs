@@ -45,7 +45,7 @@ impl ContentFault {
         let start = std::iter::once(0).chain(start).nth(error.line().saturating_sub(1));
         let byte = start.unwrap_or(of.len()) + error.column().saturating_sub(1);
         let said = format!(" at line {} column {}", error.line(), error.column());
-        Self { said, ..Self::new(format!("no JSON: {error}"), of, byte) }
+        Self { said, ..Self::new(format!("invalid JSON: {error}"), of, byte) }
     }
 }
 
@@ -69,7 +69,11 @@ pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentFaul
         // Its reader finds it wrong in words that nobody understands who does not see it.
         Some(rest) if read(kind, rest).is_ok() => {
             let name = kind.as_str().to_uppercase();
-            ContentFault::new(format!("no {name}: it begins with a byte order mark"), text, 0)
+            ContentFault::new(
+                format!("invalid {name}: content starts with a byte order mark"),
+                text,
+                0,
+            )
         }
         _ => fault,
     })
@@ -114,7 +118,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
             Ok(vec![value])
         }
         other => {
-            Err(format!("it has a schema and must be of type json, yaml or toml, not {other}"))
+            Err(format!("schema validation requires the type json, yaml or toml, not {other}"))
         }
     }
 }
@@ -136,7 +140,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
             error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
         // What is said of the whole has no place.
         let told = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
-        let why = format!("no YAML: {told}");
+        let why = format!("invalid YAML: {told}");
         ContentFault {
             said: said.unwrap_or_default(),
             ..ContentFault::new(why, text, at.unwrap_or_default())
@@ -146,13 +150,13 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
 
 fn toml(text: &str) -> Result<toml::Table, ContentFault> {
     if let Some(at) = deep_toml(text) {
-        return Err(ContentFault::new(format!("TOML nested more than {DEPTH} deep"), text, at));
+        return Err(ContentFault::new(format!("TOML nesting exceeds {DEPTH} levels"), text, at));
     }
     text.parse().map_err(|error: toml::de::Error| {
         let at = error.span().map_or(text.len(), |span| span.start);
         let (line, column) = place(text, at);
         let said = format!(" at line {line}, column {column}");
-        let why = format!("no TOML: {}{said}", redaction::toml(error.message()));
+        let why = format!("invalid TOML: {}{said}", redaction::toml(error.message()));
         ContentFault { said, ..ContentFault::new(why, text, at) }
     })
 }
@@ -199,12 +203,16 @@ fn xml(text: &str) -> Result<(), ContentFault> {
     const ATTRIBUTES: usize = 1000;
     const NAMESPACES: usize = 100_000_000;
     if let Some(at) = text.find("<!ENTITY") {
-        let why = "XML with entities of its own is not checked, and not taken";
+        let why = "XML entity declarations (<!ENTITY) are not allowed";
         return Err(ContentFault::new(why, text, at));
     }
     let namespaces = text.matches("xmlns").count();
     if namespaces.saturating_mul(text.matches('<').count()) > NAMESPACES {
-        return Err(ContentFault::new("XML with too many namespaces for its elements", text, 0));
+        return Err(ContentFault::new(
+            "XML has too many namespace declarations for its number of elements",
+            text,
+            0,
+        ));
     }
     let mut config = ParserConfig::new();
     config.allow_multiple_root_elements = false;
@@ -222,7 +230,7 @@ fn xml(text: &str) -> Result<(), ContentFault> {
         match reader.next() {
             Ok(XmlEvent::EndDocument) => return Ok(()),
             Ok(XmlEvent::StartElement { .. }) if depth == DEPTH => {
-                let why = format!("XML nested more than {DEPTH} deep");
+                let why = format!("XML nesting exceeds {DEPTH} levels");
                 return Err(fault(why, reader.position()));
             }
             Ok(XmlEvent::StartElement { .. }) => depth += 1,
@@ -230,7 +238,7 @@ fn xml(text: &str) -> Result<(), ContentFault> {
             Ok(_) => {}
             Err(error) => {
                 let (at, said) = (error.position(), format!("{} ", error.position()));
-                let why = format!("no XML: {said}{}", redaction::xml(&error));
+                let why = format!("invalid XML: {said}{}", redaction::xml(&error));
                 return Err(ContentFault { said, ..fault(why, at) });
             }
         }
@@ -251,7 +259,7 @@ fn properties(text: &str) -> Result<(), ContentFault> {
             rest = escaped.get(escaped.chars().next().map_or(0, char::len_utf8)..).unwrap_or("");
             let is_unicode = after.next() == Some('u');
             if is_unicode && after.by_ref().take(4).filter(char::is_ascii_hexdigit).count() < 4 {
-                let why = format!("no properties: malformed \\uxxxx in line {number}");
+                let why = format!("invalid properties: malformed \\uxxxx escape in line {number}");
                 return Err(ContentFault::new(why, text, start - escaped.len() - 1));
             }
         }

@@ -19,7 +19,7 @@ pub fn point(name: &str) {
         && wanted == name
         && left.fetch_sub(1, Ordering::SeqCst) == 1
     {
-        tracing::error!(name, "crash asked for");
+        tracing::error!(name, "aborting at the configured crash point");
         std::process::abort();
     }
 }

@@ -50,7 +50,7 @@ pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         match open() {
             Err(error) if are_used_up(&error) => {
                 if tried == 0 {
-                    tracing::warn!(%error, "a file is not opened: trying again until it is");
+                    tracing::warn!(%error, "cannot open a file: too many open files; retrying");
                 }
                 // The system tells nobody when a file is free again.
                 sleep(PAUSE);

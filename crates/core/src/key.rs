@@ -24,17 +24,27 @@ pub enum KeyPart {
     DataId,
 }
 
+impl std::fmt::Display for KeyPart {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Namespace => "namespace ID",
+            Self::Group => "group",
+            Self::DataId => "data ID",
+        })
+    }
+}
+
 /// Why a part of a key was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKey {
     /// Nothing but white space.
-    #[error("{0:?} is blank")]
+    #[error("{0} must not be blank")]
     Blank(KeyPart),
     /// A character outside letters, digits and `_-.:`.
-    #[error("{0:?} has an illegal character: allowed are letters, digits, _ - . and :")]
+    #[error("{0} contains an illegal character: use only letters, digits, _ - . and :")]
     Character(KeyPart),
     /// Longer than the limit, in characters.
-    #[error("{part:?} is longer than {limit} characters")]
+    #[error("{part} is longer than {limit} characters")]
     TooLong {
         /// The part.
         part: KeyPart,

@@ -69,13 +69,13 @@ pub struct Capacity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PollRefused {
     /// As many polls are held as this node may hold.
-    #[error("{limit} long polls are held already")]
+    #[error("too many long polls: the limit is {limit}")]
     Polls {
         /// The capacity.
         limit: usize,
     },
     /// The keys of all polls would be more than this node may hold.
-    #[error("long polls name {limit} keys already")]
+    #[error("too many keys in long polls: the limit is {limit}")]
     Keys {
         /// The capacity.
         limit: usize,
@@ -263,7 +263,7 @@ impl PollService {
     }
 
     fn shard(&self, shard: u32) -> &Mutex<Slots> {
-        self.shards.get((shard % SHARDS) as usize).expect("a number below SHARDS is in range")
+        self.shards.get((shard % SHARDS) as usize).expect("the shard index is less than SHARDS")
     }
 }
 

@@ -85,7 +85,7 @@ pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result
         match remove(path, pace) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Err(error),
             Err(error) => {
-                tracing::debug!(%error, path = %path.display(), "not removed");
+                tracing::debug!(%error, path = %path.display(), "failed to delete a discarded file");
                 cleared = Err(error);
             }
             Ok(_) => {}

@@ -215,6 +215,6 @@ impl WatchIndex {
     }
 
     fn shard(&self, number: u32) -> &Mutex<Shard> {
-        self.shards.get(number as usize % SHARDS).expect("a number below SHARDS is in range")
+        self.shards.get(number as usize % SHARDS).expect("the shard index is less than SHARDS")
     }
 }

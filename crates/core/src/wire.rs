@@ -18,10 +18,10 @@ mod generated {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// Not protobuf, or not ours.
-    #[error("record does not decode")]
+    #[error("cannot decode the record")]
     Malformed(#[from] prost::DecodeError),
     /// A kind of command or row that this release does not know.
-    #[error("record of an unknown kind: written by a newer release")]
+    #[error("unknown record type, written by a newer release")]
     UnknownKind,
     /// A field has a length or value it cannot have.
     #[error("record field {0} is malformed")]

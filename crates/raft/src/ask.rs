@@ -42,7 +42,7 @@ impl Answers {
     pub(crate) async fn to(&self, question: Bytes) -> Result<Bytes, String> {
         match self.0.get() {
             Some(answerer) => answerer.answer(question).await,
-            None => Err("nobody answers here".to_owned()),
+            None => Err("the node is not ready for peer queries".to_owned()),
         }
     }
 }
@@ -71,7 +71,7 @@ impl Peers {
         deadline: Instant,
     ) -> Result<Bytes, String> {
         let member = self.members().into_iter().find(|(member, ..)| *member == id);
-        let (_, member, _) = member.ok_or("it is no member")?;
+        let (_, member, _) = member.ok_or("the node is not a cluster member")?;
         self.ask(id, &member, (question, is_of_instances), deadline).await
     }
 
@@ -88,7 +88,7 @@ impl Peers {
         match timeout_at(deadline, client.ask(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().answer),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("no answer".to_owned()),
+            Err(_) => Err("request timed out".to_owned()),
         }
     }
 }

@@ -40,7 +40,7 @@ pub enum BackupError {
     #[error("{0}")]
     Io(#[from] io::Error),
     /// There is none of this name.
-    #[error("no backup {0}: it was begun too long ago, begin another")]
+    #[error("backup {0} not found or expired: start a new backup")]
     Gone(String),
 }
 
@@ -106,7 +106,7 @@ impl Inner {
     /// Gives the current snapshot a second name, so that it stays when newer ones are built.
     fn keep_backup(&self) -> io::Result<Backup> {
         let current = self.applied.snapshots.current();
-        let current = current.ok_or_else(|| io::Error::other("there is no snapshot"))?;
+        let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
         let path = current.snapshot.path();
         let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
         fs::create_dir_all(&self.backups)?;

@@ -91,7 +91,7 @@ impl Peers {
         match tokio::time::timeout(CATCH_UP_LIMIT * 2, asked).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("no answer".to_owned()),
+            Err(_) => Err("request timed out".to_owned()),
         }
     }
 }

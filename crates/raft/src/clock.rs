@@ -112,13 +112,13 @@ impl Clock {
             dates.is_wrong = true;
             let side = if own > agreed { "ahead of" } else { "behind" };
             tracing::error!(
-                "this node's clock is {} s {side} those of most members: set it, and keep it right by \
-                 NTP; until then changes get the others' date",
+                "clock skew: this node's clock is {} s {side} the majority of the members. \
+                 Changes get the majority's timestamp. Synchronize the clock with NTP",
                 off_ms / 1000
             );
         } else if dates.is_wrong && off_ms <= SKEW_MS / 2 {
             dates.is_wrong = false;
-            tracing::info!("this node's clock agrees with the others' again");
+            tracing::info!("clock skew resolved");
         }
     }
 

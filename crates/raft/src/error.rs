@@ -9,13 +9,13 @@ pub enum ProposeError {
     #[error("no leader")]
     NoLeader,
     /// Too many proposals of this node are open. Nothing was written: back off.
-    #[error("more than {limit} proposals are open")]
+    #[error("too many writes in progress (the limit is {limit})")]
     Overloaded {
         /// Most open proposals.
         limit: usize,
     },
     /// It is larger than what nodes send each other. Nothing was written: make it in parts.
-    #[error("{bytes} bytes, at most {limit} can be written at once")]
+    #[error("the write is too large: {bytes} bytes, and the limit is {limit}")]
     TooLarge {
         /// Length of the command.
         bytes: usize,
@@ -31,7 +31,7 @@ pub enum ProposeError {
     NoFiles,
     /// A leader took it but no majority confirmed it within the deadline. It may still commit:
     /// read before repeating.
-    #[error("no majority within {waited:?}")]
+    #[error("no majority confirmed the write within {waited:?}")]
     NoMajority {
         /// How long the caller waited.
         waited: Duration,
@@ -58,7 +58,9 @@ pub enum ReadError {
         waited: Duration,
     },
     /// This node has not applied the wanted revision within the deadline.
-    #[error("revision {wanted} not applied within {waited:?}, this node is at {applied}")]
+    #[error(
+        "revision {wanted} was not applied within {waited:?}; this node is at revision {applied}"
+    )]
     Behind {
         /// The revision asked for.
         wanted: u64,

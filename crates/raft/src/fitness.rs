@@ -106,11 +106,19 @@ impl Inner {
     /// Why the log does not go on here, and what to do.
     fn disk_problem(&self, hangs: bool) -> Problem {
         let (what, todo) = match self.log.lack() {
-            _ if hangs => ("the log's disk does not answer", "look after it, or stop this node"),
-            Lack::Room => ("there is no space for the log", "make room on its disk"),
+            _ if hangs => (
+                "disk unresponsive: writes to the Raft log are stalled, so this node falls behind",
+                "check the disk, or stop this node",
+            ),
+            Lack::Room => (
+                "disk full: no space for the next Raft log segment, so this node rejects writes \
+                 once the current segment is full",
+                "free space on the disk of the data directory",
+            ),
             Lack::Files => (
-                "too many files are open, and the log cannot have its next one",
-                "raise the limit of open files, of this process or of the machine",
+                "too many open files: cannot create the next Raft log segment, so this node \
+                 rejects writes once the current segment is full",
+                "raise the open file limit of the process (ulimit -n) or of the host",
             ),
         };
         Problem::new(what, todo)
@@ -195,7 +203,7 @@ impl Inner {
             if let Some(to) = to {
                 tracing::info!(
                     to = format!("{to:016x}"),
-                    "hands over to a node with a better disk"
+                    "transferring leadership because this node's disk is full or unresponsive"
                 );
                 self.hand_over_leadership(Some(to)).await;
             } else {

@@ -132,7 +132,9 @@ impl Host {
     ) -> io::Result<Option<JoinHandle<()>>> {
         match &self.0 {
             None => {
-                let run = || body.now_or_never().expect("a thread's waits block it");
+                let run = || {
+                    body.now_or_never().expect("a thread body blocks instead of returning Pending")
+                };
                 std::thread::Builder::new().name(name.to_owned()).spawn(run).map(Some)
             }
             Some(simulation) => {

@@ -29,7 +29,7 @@ const FORMAT: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The file system refused.
-    #[error("{op} {path}")]
+    #[error("cannot {op} {path}")]
     Io {
         /// What was tried.
         op: &'static str,
@@ -40,7 +40,7 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// The file is not what this program wrote.
-    #[error("{path} is no identity: {why}")]
+    #[error("invalid node identity file {path}: {why}")]
     Malformed {
         /// The file.
         path: PathBuf,
@@ -48,16 +48,19 @@ pub enum IdentityError {
         why: String,
     },
     /// Log or snapshots are here, but no identity: this directory was tampered with.
-    #[error("{0} holds a log but no node.json: move the directory away and start empty")]
+    #[error(
+        "{0} contains Raft data but no node.json: move the directory aside and start the node \
+         with an empty data directory"
+    )]
     Lost(PathBuf),
     /// A restore into this directory was cut off.
-    #[error("{0} holds a part of a backup, for `quorate restore` was cut off: run it again")]
+    #[error("{0} contains an interrupted restore: run `quorate restore` again")]
     HalfRestored(PathBuf),
 }
 
 impl From<MoveError> for IdentityError {
     fn from(MoveError { path, source }: MoveError) -> Self {
-        Self::Io { op: "set aside", path, source }
+        Self::Io { op: "move aside", path, source }
     }
 }
 
@@ -151,7 +154,7 @@ impl Identity {
             }
             Some(identity) => {
                 identity.set_aside(data_dir, secret)?;
-                let node_id = host.random().map_err(io("draw an id for"))?;
+                let node_id = host.random().map_err(io("generate a node ID for"))?;
                 Self { target: identity.target, ..Self::new(path.clone(), node_id) }
             }
             None => {
@@ -161,7 +164,7 @@ impl Identity {
                 if data_dir.join("raft").exists() || data_dir.join("snapshot").exists() {
                     return Err(IdentityError::Lost(data_dir.to_owned()));
                 }
-                Self::new(path.clone(), host.random().map_err(io("draw an id for"))?)
+                Self::new(path.clone(), host.random().map_err(io("generate a node ID for"))?)
             }
         };
         identity.starts += 1;
@@ -186,7 +189,7 @@ impl Identity {
         Self { path: aside.join(FILE), target: None, ..self.clone() }.write()?;
         let synced = File::open(data_dir).and_then(|dir| dir.sync_all());
         synced.map_err(|source| MoveError { path: data_dir.to_owned(), source })?;
-        tracing::info!(dir = %aside.display(), "what this node had is set aside; delete it at will");
+        tracing::info!(dir = %aside.display(), "moved the previous cluster's data aside; delete it when you no longer need it");
         Ok(())
     }
 
@@ -213,10 +216,14 @@ impl Identity {
         let written: NodeFile =
             serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
         if written.format != FORMAT {
-            return Err(malformed(format!("format {} is not {FORMAT}", written.format)));
+            return Err(malformed(format!(
+                "unsupported format version {} (expected {FORMAT})",
+                written.format
+            )));
         }
         let id = |text: &str| {
-            u64::from_str_radix(text, 16).map_err(|_| malformed(format!("{text} is no id")))
+            u64::from_str_radix(text, 16)
+                .map_err(|_| malformed(format!("{text} is not a hexadecimal ID")))
         };
         Ok(Self {
             path: path.to_owned(),

@@ -183,7 +183,7 @@ impl Inner {
         // The transfer request, the vote, and the new leader's connection and first entry.
         let limit = self.peers.round_trips.extend(HAND_OVER_LIMIT, 4);
         if tokio::time::timeout(limit, moved).await.is_err() {
-            tracing::warn!("leadership was not taken over in time");
+            tracing::warn!("leadership transfer timed out");
         }
     }
 }

@@ -341,7 +341,11 @@ impl Instances {
                 }
                 Err(why) => {
                     if heard.elapsed() > SILENT {
-                        tracing::debug!(node = format!("{id:016x}"), why, "silent");
+                        tracing::debug!(
+                            node = format!("{id:016x}"),
+                            why,
+                            "cannot sync ephemeral instances from peer"
+                        );
                         // This process may have been stopped itself.
                         let now = Instant::now();
                         let least = now.checked_sub(HELD + SLACK + SILENT).unwrap_or(now);
@@ -386,7 +390,7 @@ impl Instances {
         let deadline = Instant::now() + HELD + SLACK;
         let answer =
             timeout_at(deadline, self.peers.ask_member(id, question, true, deadline)).await;
-        answer.map_err(|_| "no answer in time".to_owned())?
+        answer.map_err(|_| "request timed out".to_owned())?
     }
 
     /// Answers what another node asks of instances.

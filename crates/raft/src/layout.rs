@@ -122,7 +122,7 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
     if !link.is_symlink() {
         std::os::unix::fs::symlink(Path::new("..").join(name).join(aside_name), link)?;
     }
-    tracing::info!(dir = %target.display(), "data set aside on its own disk; delete it separately");
+    tracing::info!(dir = %target.display(), "moved data aside on its own volume; delete this directory separately");
     Ok(())
 }
 

@@ -147,11 +147,16 @@ fn tell(before: Option<&Leader>, now: Option<&Leader>, me: NodeId) {
         // It has moved.
         Some(Leader { id, term, .. })
             if before.is_some_and(|before| (before.id, before.term) == (*id, *term)) => {}
-        Some(Leader { id, term, .. }) if *id == me => tracing::info!(term, "this node leads"),
+        Some(Leader { id, term, .. }) if *id == me => tracing::info!(term, "became leader"),
         Some(Leader { id, term, member }) => {
-            tracing::info!(leader = format!("{id:016x}"), address = member.peer, term, "follows");
+            tracing::info!(
+                leader = format!("{id:016x}"),
+                address = member.peer,
+                term,
+                "following leader"
+            );
         }
-        None => tracing::info!("knows no leader"),
+        None => tracing::info!("no leader known"),
     }
 }
 
@@ -168,7 +173,7 @@ pub(crate) async fn resign(log: &mut LogStore, id: NodeId) -> io::Result<()> {
         return Ok(());
     }
     let term = vote.leader_id.term + 1;
-    tracing::info!(term, "resigned from the leadership of before the restart");
+    tracing::info!(term, "stepped down from the leadership held before the restart");
     log.save_vote(&Vote { leader_id: RaftLeaderId::new(term, id), committed: false }).await
 }
 

@@ -58,7 +58,7 @@ const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The file system refused.
-    #[error("{op} {}", path.display())]
+    #[error("cannot {op} {}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -69,7 +69,7 @@ pub enum LogError {
         source: io::Error,
     },
     /// Bytes that were durable have changed. Move the directory away and join under a new id.
-    #[error("damaged log: {} at offset {offset}: {what}", path.display())]
+    #[error("corrupt Raft log: {} at offset {offset}: {what}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
@@ -79,7 +79,8 @@ pub enum LogError {
         what: &'static str,
     },
     /// Written by a later release.
-    #[error("{} has format version {version}, newer than this program reads", path.display())]
+    #[error("{} has format version {version}, which is newer than this release supports: run a newer \
+         release", path.display())]
     NewerFormat {
         /// The file.
         path: PathBuf,
@@ -88,7 +89,7 @@ pub enum LogError {
     },
     /// Written by a later release, in the midst of what this one reads.
     #[error(
-        "{} at offset {offset} has a record that a newer release wrote: run that release",
+        "{} at offset {offset} has a record written by a newer release: run that release",
         path.display()
     )]
     NewerRecord {
@@ -98,13 +99,13 @@ pub enum LogError {
         offset: u64,
     },
     /// Another process has it open.
-    #[error("the log is open in another process: {}", path.display())]
+    #[error("the Raft log is in use by another process: {} is locked", path.display())]
     Locked {
         /// The lock file.
         path: PathBuf,
     },
     /// The log was shut down, or its thread has ended.
-    #[error("the log is closed")]
+    #[error("the Raft log is closed")]
     Stopped,
 }
 
@@ -221,7 +222,7 @@ impl Running {
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("the log's thread panicked");
+            tracing::error!("Raft log writer thread panicked");
         }
     }
 }
@@ -366,7 +367,7 @@ fn open_on(
     let Replay { state, tail, summary } =
         recovery::replay(dir, options.cache_bytes.min(RECOVERED_BYTES), true)?;
     if let Some((path, offset)) = &summary.torn_at {
-        tracing::warn!(path = %path.display(), offset, "cut the torn tail of the log");
+        tracing::warn!(path = %path.display(), offset, "truncated an incomplete record at the end of the Raft log");
     }
     let head = Facts { vote: state.vote, committed: state.committed, purged: state.purged };
     let metrics = LogMetrics::default();
@@ -397,8 +398,7 @@ fn open_on(
         None => first_segment(&disk, dir, &shared)?,
     };
     shared.metrics.disk_bytes.set(disk_bytes(dir)?);
-    let metadata =
-        segment.file.metadata().map_err(|e| LogError::io(&segment.path, "look at", e))?;
+    let metadata = segment.file.metadata().map_err(|e| LogError::io(&segment.path, "stat", e))?;
     shared.gauges.set_extent(metadata.len(), offset);
     let host = disk.host.clone();
     let writer = LogWriter {
@@ -469,7 +469,7 @@ fn lock_error(path: &Path, error: TryLockError) -> LogError {
 fn disk_bytes(dir: &Path) -> Result<i64, LogError> {
     let mut bytes = 0;
     for (_, path) in segment::list(dir)? {
-        let metadata = fs::metadata(&path).map_err(|e| LogError::io(&path, "look at", e))?;
+        let metadata = fs::metadata(&path).map_err(|e| LogError::io(&path, "stat", e))?;
         bytes += i64::try_from(metadata.len()).unwrap_or(i64::MAX);
     }
     Ok(bytes)

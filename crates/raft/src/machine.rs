@@ -109,7 +109,7 @@ fn in_order(applied: Option<(u64, u64)>, prepared: &[(LogId, Prepared)]) -> io::
         None => Ok(()),
         Some((want, (id, _))) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("entry {} to be applied where {want} is next", id.index),
+            format!("cannot apply entry {}: expected entry {want}", id.index),
         )),
     }
 }
@@ -275,7 +275,7 @@ impl Machine {
             drop(old);
         });
         if let Err(error) = compared.await {
-            tracing::error!(%error, "changes of an installed snapshot were not announced");
+            tracing::error!(%error, "failed to notify listeners after installing a snapshot");
         }
         applied.naming.touch_all();
         applied.progress.advance(fresh.header().revision);
@@ -317,7 +317,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         if let Some(state) = self.state.take() {
             return build(&self.host, Arc::clone(&self.snapshots), state).await;
         }
-        self.snapshots.current().ok_or_else(|| io::Error::other("there is no snapshot"))
+        self.snapshots.current().ok_or_else(|| io::Error::other("this node has no snapshot"))
     }
 }
 

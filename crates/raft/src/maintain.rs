@@ -139,7 +139,7 @@ impl Maintenance {
         (self.appended_then, self.backlog) = (appended, Backlog::default());
         self.asked_at = Instant::now();
         if let Err(error) = self.inner.take_snapshot().await {
-            tracing::error!(%error, "snapshot not built: the one before stays");
+            tracing::error!(%error, "failed to build a snapshot; keeping the previous one");
             // The delay starts after the attempt, which may itself take longer than the delay.
             self.asked_at = Instant::now();
             // A fast-growing log triggers the retry after a quarter of the usual size.
@@ -154,8 +154,8 @@ impl Maintenance {
                 "snapshots keep failing ({last_error}), so this node cannot purge its log or take \
                  backups"
             );
-            let todo = "free space or repair the disk of the snapshot directory; if a history \
-                        record is damaged, restart this node";
+            let todo = "free space or repair the disk of the snapshot directory; if a history entry is \
+                 corrupt, restart this node";
             Problem::new(what, todo)
         });
         self.inner.problems.set(About::Snapshot, problem, Duration::ZERO);
@@ -191,8 +191,8 @@ impl Maintenance {
         let disk = &self.inner.applied.disk;
         let problem = disk.is_suspended().then(|| {
             let what =
-                "the store's copy in sled/ is not written, which holds old versions in memory";
-            Problem::new(what, "make room on its disk, or see the log for what is wrong there")
+                "on-disk store suspended: sled/ cannot be written, so new history stays in memory";
+            Problem::new(what, "free space on its disk, or check this node's log for the cause")
         });
         // One that comes back with the next rebuild is none.
         self.inner.problems.set(About::Store, problem, REBUILD_PAUSE * 2);
@@ -228,7 +228,7 @@ impl Inner {
                 Err(error) if are_used_up(&error) => {}
                 Err(error) => {
                     if !std::mem::replace(&mut has_failed, true) {
-                        tracing::warn!(%error, "old files were not removed: trying again");
+                        tracing::warn!(%error, "failed to delete discarded files; retrying");
                     }
                 }
             }
@@ -248,7 +248,7 @@ impl Inner {
         if matches!(is_good, Ok(false))
             && let Err(error) = self.take_snapshot().await
         {
-            tracing::error!(%error, "the damaged snapshot stays until the next one is built");
+            tracing::error!(%error, "failed to replace the corrupt snapshot; it remains until the next snapshot");
         }
     }
 
@@ -262,7 +262,9 @@ impl Inner {
         let state = self.applied.store.freeze();
         let at = state.header().applied.map(|(term, index)| log_id(term, index));
         let Some(at) = at else {
-            return Err(io::Error::other("nothing was applied: there is nothing to snapshot"));
+            return Err(io::Error::other(
+                "cannot take a snapshot: no log entry has been applied yet",
+            ));
         };
         if self.applied.snapshots.verified() < Some(at) {
             build(self.host(), Arc::clone(&self.applied.snapshots), state).await?;
@@ -271,7 +273,10 @@ impl Inner {
             let known = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot >= Some(at);
             let noted = self.raft.wait(Some(NOTE_LIMIT)).metrics(known, "snapshot").await;
             if noted.is_err() {
-                tracing::warn!(index = at.index, "raft has not taken note of the snapshot");
+                tracing::warn!(
+                    index = at.index,
+                    "timed out waiting for Raft to register the snapshot"
+                );
             }
         }
         Ok(at.index)

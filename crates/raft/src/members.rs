@@ -85,7 +85,8 @@ pub(crate) fn decode_stored(bytes: &[u8]) -> io::Result<StoredMembership> {
 }
 
 fn json(members: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(members).expect("texts, numbers, and maps whose keys are numbers are JSON")
+    serde_json::to_vec(members)
+        .expect("strings, integers and maps with integer keys always serialize to JSON")
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {

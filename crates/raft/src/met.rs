@@ -84,8 +84,9 @@ impl Met {
         {
             return match run.starts.cmp(&before.starts) {
                 std::cmp::Ordering::Less => Judgement::Refused(format!(
-                    "the data directory of node {:016x} is an old copy: it was started {} times, \
-                     but {} starts of it were met; move it away and start empty",
+                    "the data directory of node {:016x} is an outdated copy: its start count is \
+                     {}, but the cluster has already seen {}; move the directory aside and start \
+                     the node with an empty one",
                     who.id, run.starts, before.starts
                 )),
                 std::cmp::Ordering::Equal => Judgement::Refused(copied(who.id)),
@@ -142,8 +143,9 @@ impl Met {
 
 pub(crate) fn copied(id: NodeId) -> String {
     format!(
-        "another process runs as node {id:016x}: its data directory was copied, or an old copy of it was \
-         put back; stop one, and let the copy start empty"
+        "another process has the same node ID {id:016x}: its data directory was copied, or \
+         restored from an outdated copy; stop the node that uses the copy and start it with an \
+         empty data directory"
     )
 }
 
@@ -172,7 +174,7 @@ mod tests {
         let Judgement::Refused(copy) = met.judge(&who(3, 2)) else { panic!("a copy") };
         assert!(copy.contains("copied"), "{copy}");
         let Judgement::Refused(old) = met.judge(&who(2, 3)) else { panic!("an old one") };
-        assert!(old.contains("old copy"), "{old}");
+        assert!(old.contains("is an outdated copy"), "{old}");
         let before = Run { starts: 3, nonce: 1 };
         let later = who(4, 4);
         assert_eq!(met.judge(&later), Judgement::After(before, Some("a:1".to_owned())));

@@ -22,7 +22,8 @@ impl NodeMetrics {
         inner.log.metrics().register(registry);
         registry.register(
             "quorate_peer_calls_refused",
-            "Calls between nodes that had a wrong secret",
+            "Peer connections and requests rejected for a wrong cluster secret or a missing \
+             certificate",
             inner.hearing.refused.clone(),
         );
         registry.register_collector(Box::new(Self(Arc::downgrade(inner))));
@@ -68,60 +69,80 @@ fn figures(inner: &Inner) -> Vec<(&'static str, &'static str, i64)> {
     let has_leader = leader.is_some_and(|leader| leader != inner.id || has_majority);
     let is_leader = metrics.state == ServerState::Leader && has_majority;
     vec![
-        ("quorate_raft_is_leader", "1 on the leader, 0 elsewhere", i64::from(is_leader)),
-        ("quorate_raft_has_leader", "1 while this node knows a leader", i64::from(has_leader)),
-        ("quorate_raft_term", "Current term", int(metrics.current_term)),
-        ("quorate_raft_last_index", "Last entry of the log, -1 when empty", last),
-        ("quorate_raft_commit_index", "Last entry known to be committed, -1 for none", commit),
-        ("quorate_raft_applied_index", "Last applied entry, -1 for none", applied),
-        ("quorate_raft_log_lag_entries", "Entries of the log not yet applied here", last - applied),
+        (
+            "quorate_raft_is_leader",
+            "1 if this node is the leader, otherwise 0",
+            i64::from(is_leader),
+        ),
+        (
+            "quorate_raft_has_leader",
+            "1 if this node knows the current leader, otherwise 0",
+            i64::from(has_leader),
+        ),
+        ("quorate_raft_term", "Current Raft term", int(metrics.current_term)),
+        ("quorate_raft_last_index", "Index of the last log entry, or -1 if the log is empty", last),
+        (
+            "quorate_raft_commit_index",
+            "Index of the last entry known to be committed, or -1",
+            commit,
+        ),
+        ("quorate_raft_applied_index", "Index of the last applied entry, or -1", applied),
+        (
+            "quorate_raft_log_lag_entries",
+            "Log entries that this node has not applied yet",
+            last - applied,
+        ),
         (
             "quorate_raft_snapshot_index",
-            "Last entry of the newest snapshot, -1 for none",
+            "Index of the last entry in the newest snapshot, or -1",
             index(&metrics.snapshot),
         ),
         (
             "quorate_raft_purged_index",
-            "Last entry that the log no longer has, -1 for none",
+            "Index of the last purged log entry, or -1",
             index(&metrics.purged),
         ),
         (
             "quorate_raft_voters",
-            "Members that vote",
+            "Number of voting members",
             int(members.iter().filter(|(_, _, votes)| *votes).count() as u64),
         ),
         (
             "quorate_proposals_open",
-            "Proposals of this node without an answer",
+            "Write proposals in flight on this node",
             int(inner.applied.pending.len() as u64),
         ),
         (
             "quorate_store_configs",
-            "Configurations",
+            "Number of stored configurations",
             int(inner.applied.store.freeze().config_count() as u64),
         ),
         (
             "quorate_history_bytes",
-            "What the history counts, on disk",
+            "Size of the configuration history in bytes",
             int(inner.applied.store.freeze().history_bytes()),
         ),
         ("quorate_store_revision", "Last applied revision", int(inner.applied.store.revision().0)),
         (
             "quorate_disk_lag_entries",
-            "Changes applied and not yet in the store on disk",
+            "Applied changes not yet written to the on-disk store",
             int(lag.entries),
         ),
-        ("quorate_disk_lag_bytes", "Their bytes", int(lag.bytes)),
+        (
+            "quorate_disk_lag_bytes",
+            "Bytes of applied changes not yet written to the on-disk store",
+            int(lag.bytes),
+        ),
         (
             "quorate_disk_suspended",
-            "1 while the store on disk failed and waits to be rebuilt",
+            "1 if the on-disk store has failed and is waiting to be rebuilt, otherwise 0",
             i64::from(inner.applied.disk.is_suspended()),
         ),
-        ("quorate_ready", "1 while this node serves", i64::from(inner.is_ready())),
         (
-            "quorate_problems",
-            "States that an operator must act on",
-            int(inner.problems.all().len() as u64),
+            "quorate_ready",
+            "1 if this node is ready to serve requests, otherwise 0",
+            i64::from(inner.is_ready()),
         ),
+        ("quorate_problems", "Number of active alarms", int(inner.problems.all().len() as u64)),
     ]
 }

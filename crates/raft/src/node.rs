@@ -138,8 +138,11 @@ impl Node {
     pub fn note_connections(&self, taken: Option<usize>) {
         let problem = taken.map(|count| {
             Problem::new(
-                format!("clients have all {count} connections that this node has for them, and others are refused"),
-                "let it open more files (ulimit -n), or add a node",
+                format!(
+                    "connection limit reached: all {count} client connections are in use, so new \
+                     connections are rejected"
+                ),
+                "raise the open file limit (ulimit -n), or add a node",
             )
         });
         self.inner.problems.set(About::Connections, problem, FULL_FOR);
@@ -159,10 +162,10 @@ impl Node {
                 biased;
                 changed = metrics.changed() => if changed.is_err() {
                     let ended = self.inner.raft.metrics().borrow_watched().running_state.clone();
-                    return ended.err().map_or("raft ended".to_owned(), |why| why.to_string());
+                    return ended.err().map_or("Raft stopped".to_owned(), |why| why.to_string());
                 },
                 changed = refused.changed() => if changed.is_err() {
-                    return "the node ended".to_owned();
+                    return "the node stopped".to_owned();
                 },
             }
         }
@@ -353,7 +356,7 @@ impl Node {
         let ended = tokio::time::timeout(RAFT_STOP_LIMIT, inner.raft.shutdown()).await;
         if !matches!(ended, Ok(Ok(()))) {
             // It may wait for a disk that has no room; ending the log ends that wait.
-            tracing::warn!("raft did not end by itself");
+            tracing::warn!("Raft did not shut down cleanly; closing the log");
         }
         inner.tasks.close();
         inner.tasks.wait().await;
@@ -371,10 +374,12 @@ fn waits(id: NodeId, learner: &Member, members: &[(NodeId, Member, bool)]) -> St
     let place = members.iter().find(|(_, held, votes)| *votes && held.peer == learner.peer);
     match place {
         Some((old, ..)) => format!(
-            "in the place of {old:016x}, which had this address; when that one's disk is lost: \
-             quorate cluster replace {old:016x} {id:016x}"
+            "has the address of voter {old:016x}; if that node lost its disk, run: quorate \
+             cluster replace {old:016x} {id:016x}"
         ),
-        None if learner.stays_learner => "stays a learner, as it was added".to_owned(),
-        None => "votes once it has caught up".to_owned(),
+        None if learner.stays_learner => {
+            "added as a learner; not promoted automatically".to_owned()
+        }
+        None => "becomes a voter after catching up".to_owned(),
     }
 }

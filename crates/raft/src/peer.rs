@@ -14,6 +14,7 @@ pub(crate) mod secure;
 pub(crate) mod service;
 pub(crate) mod snapshot;
 pub(crate) mod wire;
+pub(crate) mod wrong_port;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -395,7 +396,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let requests = unanswered.count(ended.watch(input, has_space)).map(append_out);
             let answers = timeout(ANSWERED_WITHIN, self.client()?.append(requests))
                 .await
-                .unwrap_or_else(|_| Err(tonic::Status::unavailable("no answer in time")))
+                .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))
                 .map_err(|status| self.error(&status))?
                 .into_inner();
             let (spaces, target) = (Arc::clone(&self.network.spaces), self.target);

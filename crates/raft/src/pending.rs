@@ -73,7 +73,7 @@ impl Proposer {
     fn refuse(&mut self, why: NotTaken) {
         self.way = Way::default();
         if self.signals.capacity() > 1 && self.signals.try_send(Signal::NotTaken(why)).is_err() {
-            tracing::trace!("the proposer has gone: there is nobody to tell");
+            tracing::trace!("dropping a rejection: the proposer is no longer waiting");
         }
     }
 }
@@ -110,7 +110,7 @@ impl OpenProposals {
         if id.origin == self.origin && id.nonce == self.nonce {
             let waiting = self.open.lock().waiting.remove(&id.sequence);
             if waiting.is_some_and(|it| it.signals.try_send(Signal::Applied(reply)).is_err()) {
-                tracing::trace!(id.sequence, "the proposer has gone: there is nobody to tell");
+                tracing::trace!(id.sequence, "dropping a reply: the proposer is no longer waiting");
             }
         }
     }

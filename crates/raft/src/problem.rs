@@ -93,7 +93,7 @@ impl Problems {
         let mut lasting = self.0.lock();
         match note(&mut lasting, about, problem, patience) {
             Some(News::Begins(problem)) => tracing::error!("{problem}"),
-            Some(News::Over(what)) => tracing::info!("over: {what}"),
+            Some(News::Over(what)) => tracing::info!("alarm cleared: {what}"),
             None => {}
         }
     }
@@ -141,7 +141,7 @@ fn note(
 /// Names in a sentence: `a`, `a and b`, `a, b and c`.
 pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
     match names {
-        [] => "nobody".to_owned(),
+        [] => "none".to_owned(),
         [one] => one.as_ref().to_owned(),
         [first @ .., last] => {
             let first: Vec<_> = first.iter().map(AsRef::as_ref).collect();
@@ -197,6 +197,6 @@ mod tests {
     fn names_make_a_sentence() {
         assert_eq!(listed(&["a"]), "a");
         assert_eq!(listed(&["a", "b", "c"]), "a, b and c");
-        assert_eq!(listed::<String>(&[]), "nobody");
+        assert_eq!(listed::<String>(&[]), "none");
     }
 }

@@ -89,7 +89,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Backup(#[from] DumpError),
     /// Something is there.
-    #[error("{} is not empty: it has {found:?}; a backup is restored into an empty data directory",
+    #[error("{} is not empty (it contains {found:?}): restore into an empty data directory",
         data_dir.display())]
     NotEmpty {
         /// The data directory.
@@ -98,7 +98,7 @@ pub enum RestoreError {
         found: OsString,
     },
     /// The backup includes nothing.
-    #[error("the backup is of a node that had applied nothing")]
+    #[error("the backup is empty: its node had not applied any log entry")]
     Nothing,
     /// The raised revision would be too high.
     #[error(
@@ -121,7 +121,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The file system.
-    #[error("{what}")]
+    #[error("cannot {what}")]
     Io {
         /// What was tried.
         what: &'static str,
@@ -178,7 +178,7 @@ pub async fn restore(
         let cleared = clear(data_dir);
         drop(cleared.and_then(|()| if is_new { fs::remove_dir_all(data_dir) } else { Ok(()) }));
     } else if is_new {
-        sync_parent(data_dir).map_err(failed("sync beside the data directory"))?;
+        sync_parent(data_dir).map_err(failed("sync the parent of the data directory"))?;
     }
     let (node_id, cluster_id) = restored?;
     Ok(Restored {
@@ -233,21 +233,22 @@ fn clear_parts(data_dir: &Path) -> io::Result<()> {
 async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), RestoreError> {
     Identity::begin_restoring(dir)?;
     crash::point("restore-begun");
-    clear_parts(dir).map_err(failed("remove what an earlier restore left"))?;
+    clear_parts(dir).map_err(failed("delete the files of an interrupted restore"))?;
     // JSON and the wire treat 0 as "none".
-    let draw = || Host::default().random().map(|id| id.max(1)).map_err(failed("draw an id"));
+    let draw =
+        || Host::default().random().map(|id| id.max(1)).map_err(failed("generate a random ID"));
     let (node_id, cluster_id) = (draw()?, draw()?);
     // Its addresses are told by the settings it is started with.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
-        .map_err(|error| failed("make the only member")(io::Error::other(error)))?;
+        .map_err(|error| failed("create the single-node membership")(io::Error::other(error)))?;
     let stored = StoredMembership::new(Some(last), membership);
     let store = Store::new(state.clone().with_membership(members::encode_stored(&stored).into()));
     store.apply().mark(last.leader_id.term, last.index, revision_of(last.index));
     let state = store.freeze();
 
     let snapshots = dir.join("snapshot");
-    fs::create_dir_all(&snapshots).map_err(failed("create the snapshots"))?;
+    fs::create_dir_all(&snapshots).map_err(failed("create the snapshot directory"))?;
     let path = snapshots.join(file_name(&last));
     let tmp = path.with_extension("tmp");
     dump::write(&state, cluster_id, &tmp, |_| Ok(()))?;
@@ -257,11 +258,11 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     let vote =
         Vote { leader_id: RaftLeaderId::new(last.leader_id.term, node_id), committed: false };
     log.save_vote(&vote).await.map_err(failed("write the vote"))?;
-    log.purge(last).await.map_err(failed("begin the log behind the backup"))?;
+    log.purge(last).await.map_err(failed("initialize the Raft log"))?;
     drop(log);
     tokio::task::spawn_blocking(move || handle.shutdown())
         .await
-        .map_err(|error| failed("close the log")(io::Error::other(error)))?;
+        .map_err(|error| failed("close the Raft log")(io::Error::other(error)))?;
     // All names are durable before the one that makes them a node's.
     sync(dir).map_err(failed("sync the data directory"))?;
     crash::point("restore-built");

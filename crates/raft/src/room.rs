@@ -116,14 +116,14 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
         match listener.accept().await {
             Ok(accepted) => {
                 if is_waiting {
-                    tracing::info!("connections are accepted again");
+                    tracing::info!("accepting connections again");
                 }
                 return accepted;
             }
             Err(error) if is_of_the_peer(&error) => {}
             Err(error) => {
                 if !std::mem::replace(&mut is_waiting, true) {
-                    tracing::warn!(%error, "no connection can be accepted: trying again");
+                    tracing::warn!(%error, "failed to accept a connection; retrying");
                 }
                 // Else the loop would spin until something is closed.
                 sleep(PAUSE).await;

@@ -295,7 +295,9 @@ impl SnapshotDir {
         meta: SnapshotMeta,
     ) -> io::Result<RaftSnapshot> {
         let Some(id) = &meta.last_log_id else {
-            return Err(io::Error::other("nothing was applied: there is nothing to snapshot"));
+            return Err(io::Error::other(
+                "cannot take a snapshot: no log entry has been applied yet",
+            ));
         };
         let path = self.dir.join(file_name(id));
         let beside = path.with_extension("tmp");
@@ -333,7 +335,7 @@ impl SnapshotDir {
         if position != meta.last_log_id {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the snapshot's position is not the one announced",
+                "the snapshot's last log ID does not match the one sent by the leader",
             ));
         }
         if let Some(id) = &meta.last_log_id {
@@ -383,13 +385,13 @@ impl SnapshotDir {
         let old = self.files().map(|files| files.into_iter().skip(KEPT));
         let removed = old.and_then(|mut old| old.try_for_each(|(_, path)| discard(&path)));
         if let Err(error) = removed {
-            tracing::warn!(%error, "old snapshots were not removed");
+            tracing::warn!(%error, "failed to delete old snapshots");
         }
     }
 }
 
 fn report(id: &LogId, path: &Path, error: &DumpError) {
-    tracing::error!(index = id.index, path = %path.display(), %error, "snapshot does not verify");
+    tracing::error!(index = id.index, path = %path.display(), %error, "snapshot verification failed");
 }
 
 /// What is in a received file, if all of it is whole and at `position`.
@@ -398,7 +400,7 @@ fn read_whole(path: &Path, position: Option<LogId>) -> io::Result<State> {
     if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
         Ok(state)
     } else {
-        let why = "the snapshot's position is not the one announced";
+        let why = "the snapshot's last log ID does not match the one sent by the leader";
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 }

@@ -109,12 +109,12 @@ impl Node {
             .thread_name("raft")
             .enable_all()
             .build()
-            .map_err(io_error("start raft's runtime"))?;
+            .map_err(io_error("start the Raft runtime"))?;
         let handle = runtime.handle().clone();
         let here = tokio::runtime::Handle::current();
         let build = assemble(config, opened, handle.clone(), here);
         let built = handle.spawn(build).await;
-        let built = built.map_err(|error| io_error("start raft")(io::Error::other(error)));
+        let built = built.map_err(|error| io_error("start Raft")(io::Error::other(error)));
         let inner = match built.flatten() {
             Ok(inner) => inner,
             Err(error) => {
@@ -200,7 +200,7 @@ async fn assemble(
     let credentials = credentials(&config, &identity)?;
     // A snapshot may reach further than the log that it was installed beside.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
-    settle(&mut log, id, applied).await.map_err(io_error("settle what the log left open"))?;
+    settle(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
     let myself = Arc::new(Myself {
         me: config.me.clone(),
         peers: sorted(&config.peers),
@@ -312,7 +312,7 @@ impl Inner {
         let is_alone =
             voters.next().is_some_and(|(id, _, _)| id == self.id) && voters.next().is_none();
         if is_alone && self.raft.trigger().elect(false).await.is_err() {
-            tracing::warn!("raft ended before it could stand for election");
+            tracing::warn!("Raft stopped before it could start an election");
         }
     }
 
@@ -404,7 +404,7 @@ impl Inner {
             async move {
                 tokio::select! {
                     ended = serve => if let Err(error) = ended {
-                        tracing::error!(%error, "the peer listener ended");
+                        tracing::error!(%error, "peer listener stopped");
                     },
                     () = stop.cancelled() => {}
                 }

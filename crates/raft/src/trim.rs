@@ -89,7 +89,7 @@ impl Inner {
                 reply.version >= u64::from(AT_ONCE)
             }
             Err(error) => {
-                tracing::warn!(%error, "the history was not trimmed");
+                tracing::warn!(%error, "failed to trim the history");
                 false
             }
         }

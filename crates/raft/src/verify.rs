@@ -43,7 +43,7 @@ pub enum VerifyError {
 
 fn position(id: Option<LogId>) -> String {
     id.map_or_else(
-        || "nothing".to_owned(),
+        || "none".to_owned(),
         |id| format!("index {} of term {}", id.index, term_of(&id)),
     )
 }
@@ -94,7 +94,7 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
             let error = IdentityError::HalfRestored(data_dir.to_owned());
             findings.wrong.push(format!("identity: {error}"));
         }
-        Ok(None) => findings.wrong.push("identity: there is no node.json".to_owned()),
+        Ok(None) => findings.wrong.push("identity: node.json is missing".to_owned()),
         Err(error) => findings.wrong.push(format!("identity: {error}")),
     }
 }
@@ -132,7 +132,7 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
     match log::verify(dir) {
         Ok(summary) => {
             findings.good.push(format!(
-                "log: {} entries in {} segments, up to {}, purged up to {}",
+                "log: {} entries in {} segments, last entry: {}, last purged entry: {}",
                 summary.entries,
                 summary.segments,
                 position(summary.last_log_id),
@@ -140,21 +140,22 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
             ));
             if let Some((path, offset)) = &summary.torn_at {
                 findings.heals.push(format!(
-                    "log: {} ends in a torn record at byte {offset}, which was never acknowledged",
+                    "log: {} ends with an incomplete record at byte {offset}; that write was \
+                     never acknowledged",
                     path.display()
                 ));
             }
             if summary.purged > snapshot {
                 findings.wrong.push(format!(
-                    "log: it begins after {}, and no good snapshot reaches that far (unless the \
-                     store does)",
+                    "log: starts after {}, and no valid snapshot covers the earlier entries; the \
+                     node can start only if the on-disk store covers them",
                     position(summary.purged)
                 ));
             }
             summary.last_log_id.max(summary.purged)
         }
         Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-            findings.wrong.push(format!("log: there is none in {}", dir.display()));
+            findings.wrong.push(format!("log: not found in {}", dir.display()));
             None
         }
         Err(error) => {
@@ -168,16 +169,17 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
 /// because opening it writes.
 fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
     if !dir.exists() {
-        findings.heals.push("store: there is none, it is rebuilt".to_owned());
+        findings.heals.push("store: missing; it will be rebuilt".to_owned());
         return;
     }
     match load_copy(dir, findings) {
         Err(error) => findings.heals.push(format!(
-            "store: not looked at, for it cannot be copied ({error}); it is rebuilt if it is damaged"
+            "store: not checked, because it cannot be copied ({error}); it will be rebuilt if it \
+             is corrupt"
         )),
-        Ok(Loaded::Empty) => findings.heals.push("store: it is empty, it is rebuilt".to_owned()),
+        Ok(Loaded::Empty) => findings.heals.push("store: empty; it will be rebuilt".to_owned()),
         Ok(Loaded::Unusable { why, .. }) => {
-            findings.heals.push(format!("store {}: {why}; it is rebuilt", dir.display()));
+            findings.heals.push(format!("store {}: {why}; it will be rebuilt", dir.display()));
         }
         Ok(Loaded::Good(state)) => {
             let applied = state.header().applied.map(|(term, index)| log_id(term, index));
@@ -189,7 +191,7 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
             );
             findings.good.push(text);
             if applied > last {
-                findings.heals.push("store: it is ahead of the log, it is rebuilt".to_owned());
+                findings.heals.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
             }
         }
     }
@@ -208,7 +210,9 @@ fn load_copy_at(beside: &Path, dir: &Path, findings: &mut Findings) -> io::Resul
     if beside.exists()
         && let Err(error) = fs::remove_dir_all(beside)
     {
-        findings.heals.push(format!("store: {} was not removed: {error}", beside.display()));
+        findings
+            .heals
+            .push(format!("store: cannot delete the temporary copy {}: {error}", beside.display()));
     }
     loaded
 }

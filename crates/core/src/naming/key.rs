@@ -18,7 +18,7 @@ pub struct ServiceKey(Arc<str>);
 
 /// A part is blank, or holds a control character.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a part of a service's key is blank or has a control character")]
+#[error("the namespace, group and service name must not be blank or contain control characters")]
 pub struct InvalidService;
 
 fn is_part(text: &str) -> bool {

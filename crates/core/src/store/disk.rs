@@ -112,10 +112,10 @@ pub struct Lag {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
     /// It is suspended after a fault: [`Disk::rebuild`] it.
-    #[error("store copy is suspended")]
+    #[error("the on-disk store is suspended")]
     Suspended,
     /// It was closed.
-    #[error("store copy is closed")]
+    #[error("the on-disk store is closed")]
     Closed,
 }
 
@@ -124,21 +124,21 @@ pub enum DiskError {
 pub(super) enum Fault {
     #[error("sled: {0}")]
     Sled(#[from] sled::Error),
-    #[error("file: {0}")]
+    #[error("I/O error: {0}")]
     Io(#[from] io::Error),
-    #[error("row: {0}")]
+    #[error("invalid row: {0}")]
     Row(#[from] RecordError),
     #[error("malformed {0}")]
     Malformed(&'static str),
-    #[error("format {0} is not known to this release")]
+    #[error("unsupported store format version {0}")]
     Format(u32),
     #[error("an earlier release stored a key with a zero byte; one rebuild converts it")]
     UnescapedKey,
     #[error("sled panicked: {0}")]
     Panicked(String),
-    #[error("earlier openings never ended")]
+    #[error("earlier attempts to open the store did not complete")]
     DiedOpening,
-    #[error("it is being closed")]
+    #[error("the store is closing")]
     Closing,
 }
 
@@ -324,7 +324,7 @@ impl Disk {
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("store copy's thread panicked");
+            tracing::error!("on-disk store thread panicked");
         }
     }
 }

@@ -90,7 +90,7 @@ pub struct DumpInfo {
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
     /// The file system refused.
-    #[error("{op} {}", path.display())]
+    #[error("cannot {op} {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -101,7 +101,7 @@ pub enum DumpError {
         source: io::Error,
     },
     /// Not what was written.
-    #[error("{} is damaged near byte {offset}: {what}", path.display())]
+    #[error("{} is corrupt near byte {offset}: {what}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
@@ -111,13 +111,16 @@ pub enum DumpError {
         what: &'static str,
     },
     /// Written by a newer release.
-    #[error("snapshot format {version} is newer than this release, which reads up to {VERSION}")]
+    #[error(
+        "snapshot format version {version} is newer than this release supports (up to \
+         {VERSION}): run a newer release"
+    )]
     NewerFormat {
         /// Its version.
         version: u32,
     },
     /// A row of a kind that this release does not know.
-    #[error("{} has a row that a newer release wrote: run that release", path.display())]
+    #[error("{} contains a row written by a newer release: run that release", path.display())]
     NewerRow {
         /// The file.
         path: PathBuf,

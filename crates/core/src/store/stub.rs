@@ -19,7 +19,7 @@ use crate::time::{LogTime, Revision};
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
     /// The file system refused.
-    #[error("history record {id} cannot be read from the store on disk: {source}")]
+    #[error("cannot read history entry {id} from the on-disk store: {source}")]
     Io {
         /// Its id.
         id: u64,
@@ -28,7 +28,8 @@ pub enum Unreadable {
     },
     /// Not what was written. Snapshot and log still have it.
     #[error(
-        "history record {id} is damaged in the store on disk: it comes back when this node is restarted"
+        "history entry {id} is corrupt in the on-disk store: restart this node to rebuild the \
+         store"
     )]
     Damaged {
         /// Its id.

@@ -53,7 +53,7 @@ impl Instances {
         match self.host().blocking(save).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the known instances are not written");
+                tracing::warn!(%error, "failed to write the ephemeral instance cache file");
                 false
             }
             Err(_) => false,
@@ -67,7 +67,7 @@ impl Instances {
         let path = self.directory.join(NAME);
         let read = self.host().blocking(move || parts(&std::fs::read(path).ok()?)).await;
         let Ok(Some((written_ms, parts))) = read else {
-            tracing::debug!("no instances are known from before");
+            tracing::debug!("no cached ephemeral instances to load");
             return;
         };
         let age = Duration::from_millis(self.clock.date().0.saturating_sub(written_ms));
@@ -82,7 +82,10 @@ impl Instances {
             registry.remember(part, since);
         }
         let records = registry.counts().silent;
-        tracing::info!(records, "instances as last known, until they return");
+        tracing::info!(
+            records,
+            "loaded cached ephemeral instances; serving them until their clients reconnect"
+        );
     }
 }
 
@@ -107,7 +110,7 @@ fn parts(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     let (head, body) = (text.get(..end)?, text.get(end + 1..)?);
     if head != format!("{HEAD} {}", Md5::of(body)).as_bytes() {
-        tracing::warn!("the file of known instances is damaged, and passed over");
+        tracing::warn!("ignoring the corrupt ephemeral instance cache file");
         return None;
     }
     let (written_ms, mut body) = body.split_first_chunk()?;

@@ -59,8 +59,12 @@ impl LogMetrics {
             queue_bytes,
             full,
         } = self.clone();
-        registry.register("quorate_log_fsync_seconds", "Seconds of each fsync", fsync_seconds);
-        registry.register("quorate_log_fsyncs", "Fsyncs of the Raft log", fsyncs);
+        registry.register(
+            "quorate_log_fsync_seconds",
+            "Duration of Raft log fsync calls in seconds",
+            fsync_seconds,
+        );
+        registry.register("quorate_log_fsyncs", "Number of Raft log fsync calls", fsyncs);
         registry.register(
             "quorate_log_appended_bytes",
             "Bytes written to the Raft log",
@@ -68,12 +72,24 @@ impl LogMetrics {
         );
         registry.register(
             "quorate_log_batch_operations",
-            "Operations written at once",
+            "Operations per Raft log write batch",
             batch_operations,
         );
-        registry.register("quorate_log_batch_bytes", "Bytes written at once", batch_bytes);
-        registry.register("quorate_log_disk_bytes", "Bytes of all log segments", disk_bytes);
-        registry.register("quorate_log_queue_bytes", "Bytes waiting to be written", queue_bytes);
-        registry.register("quorate_log_full", "Above 0 while the log has no space", full);
+        registry.register("quorate_log_batch_bytes", "Bytes per Raft log write batch", batch_bytes);
+        registry.register(
+            "quorate_log_disk_bytes",
+            "Total size of the Raft log segments in bytes",
+            disk_bytes,
+        );
+        registry.register(
+            "quorate_log_queue_bytes",
+            "Bytes queued for writing to the Raft log",
+            queue_bytes,
+        );
+        registry.register(
+            "quorate_log_full",
+            "Greater than 0 while the Raft log is out of disk space or file descriptors",
+            full,
+        );
     }
 }

@@ -177,7 +177,7 @@ impl Plan {
         if entries.windows(2).all(follows) {
             Ok(entries)
         } else {
-            Err(io::Error::new(io::ErrorKind::InvalidData, "a hole in the log"))
+            Err(io::Error::new(io::ErrorKind::InvalidData, "gap between Raft log entries"))
         }
     }
 }
@@ -224,15 +224,15 @@ fn read_piece(
         let (head, payload) = bytes
             .get(at..)
             .and_then(|bytes| bytes.split_at_checked(HEAD_BYTES))
-            .ok_or_else(|| corrupt("a short record"))?;
-        let head = Head::parse(head).ok_or_else(|| corrupt("no head of a record"))?;
+            .ok_or_else(|| corrupt("truncated record"))?;
+        let head = Head::parse(head).ok_or_else(|| corrupt("invalid record header"))?;
         let payload = usize::try_from(spot.len)
             .ok()
             .and_then(|len| payload.get(..len))
             .filter(|payload| head.matches(stretch.segment.seed, payload))
-            .ok_or_else(|| corrupt("the record's checksum does not match"))?;
+            .ok_or_else(|| corrupt("record checksum mismatch"))?;
         if head.kind != Kind::Entry || head.index != index {
-            return Err(corrupt("another entry than was written here"));
+            return Err(corrupt("unexpected record type or log index"));
         }
         entries.push(record::entry(record::log_id(head.term, index), payload).map_err(corrupt)?);
     }

@@ -196,7 +196,7 @@ impl<'a> Draft<'a> {
         let body = self.body.bytes();
         let crc = checksum(seed, self.kind, self.index, self.term, synced, &[tag, body]);
         let len = u32::try_from(self.payload_bytes())
-            .expect("append refuses payloads beyond MAX_PAYLOAD_BYTES");
+            .expect("append rejects payloads larger than MAX_PAYLOAD_BYTES");
         buffer.reserve(HEAD_BYTES + self.payload_bytes());
         buffer.extend_from_slice(&len.to_le_bytes());
         buffer.extend_from_slice(&crc.to_le_bytes());
@@ -255,15 +255,15 @@ pub(super) fn understand(head: &Head, payload: &[u8]) -> Result<Meaning, &'stati
 /// # Errors
 /// What is wrong with it.
 pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, &'static str> {
-    let (tag, body) = payload.split_first().ok_or("an entry without a tag")?;
+    let (tag, body) = payload.split_first().ok_or("entry has no type tag")?;
     let payload = match *tag {
         BLANK if body.is_empty() => EntryPayload::Blank,
-        BLANK => return Err("a blank entry with content"),
+        BLANK => return Err("blank entry has a payload"),
         NORMAL => EntryPayload::Normal(Record(Bytes::copy_from_slice(body))),
         MEMBERSHIP => {
-            EntryPayload::Membership(members::decode(body).map_err(|_| "an unreadable membership")?)
+            EntryPayload::Membership(members::decode(body).map_err(|_| "invalid membership entry")?)
         }
-        _ => return Err("an entry of unknown kind"),
+        _ => return Err("unknown entry type"),
     };
     Ok(Entry { log_id, payload })
 }
@@ -277,7 +277,7 @@ fn flag(payload: &[u8]) -> Result<bool, &'static str> {
     match payload {
         [0] => Ok(false),
         [1] => Ok(true),
-        _ => Err("a control record with a wrong payload"),
+        _ => Err("invalid control record payload"),
     }
 }
 

@@ -67,13 +67,17 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
         let segment = Arc::new(Segment::open(path, *sequence, writable)?);
         let begin = segment.header.first_index;
         if replayer.expected.get_or_insert(begin) != &begin {
-            return Err(LogError::corrupt(path, 20, "the first index does not follow the log"));
+            return Err(LogError::corrupt(
+                path,
+                20,
+                "the first index does not continue the previous segment",
+            ));
         }
         let scan = replayer.segment(&segment)?;
         if Some(*sequence) == newest {
             tail = Some(find_end(segment, &scan)?);
         } else if !scan.is_sealed {
-            return Err(LogError::corrupt(path, scan.end, "a bad record in an older segment"));
+            return Err(LogError::corrupt(path, scan.end, "invalid record in an older segment"));
         }
     }
     if let (Some((first, path)), Some(tail)) = (files.first(), &tail) {
@@ -147,14 +151,15 @@ impl Replayer {
                 return Err(LogError::NewerRecord { path, offset });
             }
             scan.is_sealed = meaning == Meaning::Seal;
-            let offset = u32::try_from(scan.end).map_err(|_| corrupt("an offset too large"))?;
+            let offset =
+                u32::try_from(scan.end).map_err(|_| corrupt("record offset out of range"))?;
             self.apply(meaning, Spot { offset, len: head.len }).map_err(corrupt)?;
             scan.synced = scan.synced.max(u64::from(head.synced));
             scan.end += (HEAD_BYTES + payload.len()) as u64;
             self.summary.records += 1;
         }
         if scan.end < facts_end {
-            return Err(LogError::corrupt(&segment.path, scan.end, "a bad record"));
+            return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
         }
         self.summary.bytes += scan.end;
         scan.synced = scan.synced.min(scan.end);
@@ -169,7 +174,7 @@ impl Replayer {
                 // A log may begin anywhere, but it goes on one by one.
                 let begins = state.last.is_none() && state.placed_entries() == 0;
                 if self.expected != Some(index) && !(begins && self.expected == Some(0)) {
-                    return Err("an entry that does not follow the log");
+                    return Err("entry index out of sequence");
                 }
                 self.expected = Some(index + 1);
                 state.append(entry);
@@ -264,7 +269,7 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
             for (at, window) in bytes.windows(HEAD_BYTES).enumerate() {
                 let at = offset + at as u64;
                 if proves_damage(&segment, window, at, scan.end, file_end).map_err(wrap)? {
-                    return Err(LogError::corrupt(&segment.path, scan.end, "a bad record"));
+                    return Err(LogError::corrupt(&segment.path, scan.end, "invalid record"));
                 }
             }
         }

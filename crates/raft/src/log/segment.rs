@@ -62,13 +62,17 @@ impl Segment {
         match file.read_exact_at(&mut bytes, 0) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(LogError::corrupt(path, 0, "a segment without a header"));
+                return Err(LogError::corrupt(path, 0, "missing segment header"));
             }
             Err(e) => return Err(LogError::io(path, "read", e)),
         }
         let header = Preamble::parse(&bytes, path)?;
         if header.sequence != sequence {
-            return Err(LogError::corrupt(path, 12, "the sequence number is not the file's name"));
+            return Err(LogError::corrupt(
+                path,
+                12,
+                "the sequence number does not match the file name",
+            ));
         }
         Ok(Self::new(Arc::new(file), path.to_owned(), header))
     }
@@ -122,19 +126,19 @@ impl Preamble {
         let corrupt = |offset, what| LogError::corrupt(path, offset, what);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);
         if crc.try_get_u32_le() != Ok(crc32c::crc32c(checked)) {
-            return Err(corrupt(0, "the header's checksum does not match"));
+            return Err(corrupt(0, "segment header checksum mismatch"));
         }
         let (magic, mut rest) = checked.split_at(MAGIC.len());
         if magic != MAGIC {
-            return Err(corrupt(0, "not a segment of a log"));
+            return Err(corrupt(0, "not a Raft log segment"));
         }
-        let short = |_| corrupt(0, "a short header");
+        let short = |_| corrupt(0, "truncated segment header");
         match rest.try_get_u32_le().map_err(short)? {
             FORMAT_VERSION => {}
             version if version > FORMAT_VERSION => {
                 return Err(LogError::NewerFormat { path: path.to_owned(), version });
             }
-            _ => return Err(corrupt(8, "no format version that ever was")),
+            _ => return Err(corrupt(8, "invalid format version")),
         }
         Ok(Self {
             sequence: rest.try_get_u64_le().map_err(short)?,
@@ -226,8 +230,9 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
     for path in files(dir)? {
         if path.extension().is_some_and(|extension| extension == EXTENSION) {
             let sequence = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
-            let sequence = sequence
-                .ok_or_else(|| LogError::corrupt(&path, 0, "a segment's name is its number"))?;
+            let sequence = sequence.ok_or_else(|| {
+                LogError::corrupt(&path, 0, "the file name is not a segment number")
+            })?;
             found.push((sequence, path));
         }
     }
@@ -236,7 +241,7 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
         if let [(before, _), (after, path)] = pair
             && *after != before + 1
         {
-            return Err(LogError::corrupt(path, 0, "the segment before this one is missing"));
+            return Err(LogError::corrupt(path, 0, "the previous segment is missing"));
         }
     }
     Ok(found)

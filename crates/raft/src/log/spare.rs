@@ -137,7 +137,7 @@ impl Drop for Spares {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that prepares log segments panicked");
+            tracing::error!("Raft log preallocation thread panicked");
         }
     }
 }
@@ -212,7 +212,7 @@ impl Desk {
             Err(error) if disk::is_full(&error) => {
                 self.gauges.set_lack(&error);
                 if self.gauges.set_next(false) {
-                    tracing::debug!(%error, "the next segment of the log has to wait");
+                    tracing::debug!(%error, "cannot preallocate the next Raft log segment; retrying");
                 }
                 let hurry = |work: &mut Work| {
                     let stopping = self.stopping.load(Ordering::Relaxed);
@@ -224,7 +224,7 @@ impl Desk {
             Err(error) => {
                 let mut work = self.work.lock();
                 work.wanted = None;
-                work.failed = Some((self.dir.clone(), "prepare a segment", error));
+                work.failed = Some((self.dir.clone(), "preallocate a segment in", error));
             }
         }
         self.changed.ring();
@@ -236,7 +236,7 @@ impl Desk {
     ) -> Result<(), (PathBuf, &'static str, io::Error)> {
         for segment in doomed {
             let path = segment.path.clone();
-            let wrap = |e| (path.clone(), "delete a purged segment", e);
+            let wrap = |e| (path.clone(), "delete the purged segment", e);
             let bytes = segment.file.metadata().map_err(wrap)?.len();
             self.disk.host.remove(&path).map_err(wrap)?;
             crash::point("log-purge-deleted");
@@ -253,7 +253,7 @@ impl Desk {
             if let Some(segment) = Arc::into_inner(segment)
                 && let Err(error) = removal::free(&segment.file, bytes, &mut pace)
             {
-                tracing::debug!(%error, "a purged segment is freed at one go");
+                tracing::debug!(%error, "stopped freeing a purged segment gradually; freeing the rest at once");
             }
             self.pause();
         }

@@ -57,7 +57,11 @@ impl LogStore {
         if last >= applied || !last.is_some_and(is_behind) {
             return Ok(());
         }
-        tracing::warn!(?last, ?applied, "cut off entries that a snapshot contradicts");
+        tracing::warn!(
+            ?last,
+            ?applied,
+            "truncated Raft log entries that conflict with the snapshot"
+        );
         // All that is left of the log is in the state already.
         self.truncate_after(None).await
     }
@@ -109,7 +113,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             && !state.accepts(first)
         {
             let next = state.next_index();
-            return Err(invalid(format!("an entry at {first}, the next one is {next}")));
+            return Err(invalid(format!(
+                "cannot append entry {first}: the next log index is {next}"
+            )));
         }
         for entry in &entries {
             state.append(entry.clone());
@@ -136,7 +142,9 @@ fn check(entries: &[Entry]) -> io::Result<usize> {
     for entry in entries {
         let index = entry.log_id.index;
         if next.is_some_and(|next| next != index) {
-            return Err(invalid(format!("an entry at {index} that does not follow its neighbour")));
+            return Err(invalid(format!(
+                "cannot append entry {index}: the batch is not contiguous"
+            )));
         }
         next = Some(index + 1);
         let content = match &entry.payload {
@@ -144,7 +152,7 @@ fn check(entries: &[Entry]) -> io::Result<usize> {
             EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_COST,
         };
         if content >= MAX_PAYLOAD_BYTES {
-            return Err(invalid(format!("an entry of {content} bytes")));
+            return Err(invalid(format!("cannot append an entry of {content} bytes: too large")));
         }
         bytes += content + ENTRY_COST;
     }

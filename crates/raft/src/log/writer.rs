@@ -219,7 +219,10 @@ impl LogWriter {
 
     fn narrow(&self, offset: u64) -> Result<u32, LogError> {
         u32::try_from(offset).map_err(|_| {
-            self.io_error("write", io::Error::new(io::ErrorKind::FileTooLarge, "a full segment"))
+            self.io_error(
+                "write",
+                io::Error::new(io::ErrorKind::FileTooLarge, "segment exceeds 4 GiB"),
+            )
         })
     }
 
@@ -314,7 +317,7 @@ impl LogWriter {
                 Err(error) if disk::is_full(&error) => {
                     self.shared.gauges.set_lack(&error);
                     if self.shared.gauges.set_waiting(true) {
-                        tracing::debug!(%error, "what is written to the log has to wait");
+                        tracing::debug!(%error, "cannot write to the Raft log; retrying");
                     }
                     if self.shared.queue.is_stopping() {
                         return Err(LogError::Stopped);
@@ -338,7 +341,7 @@ impl LogWriter {
 
     /// Remembers why the log stopped and tells all who wait or will come.
     async fn fail(&mut self, error: LogError) {
-        tracing::error!(%error, "the log has stopped");
+        tracing::error!(%error, "Raft log writer stopped");
         let error = Arc::new(error);
         self.shared.state.lock().failed = Some(Arc::clone(&error));
         self.shared.queue.stop();
@@ -396,7 +399,7 @@ impl Found {
             drafts.iter().map(|draft| HEAD_BYTES + draft.payload_bytes()).sum();
         let facts_bytes = u32::try_from(facts_bytes).unwrap_or(0);
         let header = Preamble::new(disk, blank.sequence, first_index, facts_bytes)
-            .map_err(wrap("choose a salt for"))?;
+            .map_err(wrap("generate a salt for"))?;
         // Not a second handle: there may be none left.
         let segment = Segment::new(Arc::clone(&blank.file), blank.final_path(dir), header);
         let mut bytes = header.bytes();

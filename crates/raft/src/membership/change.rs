@@ -12,6 +12,7 @@ use openraft::{ChangeMembers, ServerState};
 use quorate_core::command::Command;
 use tokio::time::Instant;
 
+use super::introductions::explain_failed_hello;
 use crate::inner::Inner;
 use crate::leader::Leader;
 use crate::node::Node;
@@ -161,20 +162,24 @@ impl Inner {
                     ChangeOutcome::Moved
                 } else if code == Unimplemented {
                     ChangeOutcome::Refused(
-                        "the leader is of release 0.1: upgrade it first".to_owned(),
+                        "the leader runs release 0.1, which cannot change the membership: \
+                         upgrade it first"
+                            .to_owned(),
                     )
                 } else {
                     ChangeOutcome::Failed(status.message().to_owned())
                 }
             }
-            Err(_) => ChangeOutcome::Failed("the leader did not answer in time".to_owned()),
+            Err(_) => ChangeOutcome::Failed("the request to the leader timed out".to_owned()),
         }
     }
 
     /// Makes a change here, if this node leads.
     pub(crate) async fn change(&self, change: Change) -> ChangeOutcome {
         let Ok(_turn) = tokio::time::timeout(TURN_LIMIT, self.changing.lock()).await else {
-            return ChangeOutcome::Refused("another change of the members is under way".to_owned());
+            return ChangeOutcome::Refused(
+                "another membership change is in progress: try again later".to_owned(),
+            );
         };
         if !self.leads() {
             return ChangeOutcome::Moved;
@@ -197,21 +202,22 @@ impl Inner {
         let reply = match self.hello(address).await {
             Ok(reply) => reply,
             Err(status) => {
-                return ChangeOutcome::Refused(format!(
-                    "no node answers at {address} ({}): start it there first, with an empty data \
-                     directory and --join-only",
-                    status.message()
-                ));
+                let remedy = "start the node with an empty data directory and --join-only, and \
+                              check that the address has its peer port (default 7848)";
+                return ChangeOutcome::Refused(explain_failed_hello(address, &status, remedy));
             }
         };
         if let Some(cluster) = reply.cluster_id {
             if Some(cluster) == self.peers.cluster.get().copied() {
-                return ChangeOutcome::Made(format!("{} is a member already", name(reply.node_id)));
+                return ChangeOutcome::Made(format!(
+                    "node {} is already a member",
+                    name(reply.node_id)
+                ));
             }
             return ChangeOutcome::Refused(format!(
-                "the node at {address} belongs to another cluster, {cluster:016x}: to have it give \
-                 up its data and join this one run there `quorate cluster join {} \
-                 --give-up-data`, or stop it, move its data directory away, and start it with \
+                "the node at {address} belongs to another cluster ({cluster:016x}): to set its \
+                 data aside and join this cluster, run `quorate cluster join {} --give-up-data` \
+                 on that node; or stop it, move its data directory aside and start it with \
                  --join-only",
                 self.myself.me.peer
             ));
@@ -223,13 +229,14 @@ impl Inner {
     async fn add_learner(&self, id: NodeId, member: Member) -> ChangeOutcome {
         if self.applied.store.is_retired(id) {
             return ChangeOutcome::Refused(format!(
-                "node {} was removed from this cluster: delete its data directory first",
+                "node {} was removed from this cluster: delete its data directory before adding \
+                 it again",
                 name(id)
             ));
         }
         let members = self.stored_membership();
         if members.membership().get_node(&id).is_some() {
-            return ChangeOutcome::Made(format!("{} is a member already", name(id)));
+            return ChangeOutcome::Made(format!("node {} is already a member", name(id)));
         }
         let text = format!("added {} at {member} as a learner", name(id));
         let nodes = BTreeMap::from([(id, member)]);
@@ -240,7 +247,7 @@ impl Inner {
         let members = self.stored_membership();
         let known: BTreeSet<_> = members.membership().nodes().map(|(id, _)| *id).collect();
         if let Some(unknown) = ids.iter().find(|id| !known.contains(id)) {
-            return ChangeOutcome::Refused(format!("{} is no member", name(*unknown)));
+            return ChangeOutcome::Refused(format!("node {} is not a member", name(*unknown)));
         }
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         let rest: BTreeSet<_> = voters.difference(&ids).copied().collect();
@@ -272,20 +279,27 @@ impl Inner {
         let members = self.stored_membership();
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         if !voters.contains(&old) {
-            return ChangeOutcome::Refused(format!("{} is no voter", name(old)));
+            return ChangeOutcome::Refused(format!("node {} is not a voter", name(old)));
         }
         // A leader is replaced by the next one, and only a voter can be that.
         if voters.len() == 1 {
             return ChangeOutcome::Refused(format!(
-                "{} is the only voter: add a node without --learner, then remove this one",
+                "node {} is the only voter and cannot be replaced: add a node without --learner, \
+                 then remove this one",
                 name(old)
             ));
         }
         if voters.contains(&new) || members.membership().get_node(&new).is_none() {
-            return ChangeOutcome::Refused(format!("{} is no learner: add it first", name(new)));
+            return ChangeOutcome::Refused(format!(
+                "node {} is not a learner: add it with --learner first",
+                name(new)
+            ));
         }
         if !self.is_caught_up(new) {
-            return ChangeOutcome::Refused(format!("learner {} has not caught up yet", name(new)));
+            return ChangeOutcome::Refused(format!(
+                "learner {} has not caught up yet: try again later",
+                name(new)
+            ));
         }
         let rest: BTreeSet<_> =
             voters.iter().copied().filter(|id| *id != old).chain([new]).collect();
@@ -296,7 +310,7 @@ impl Inner {
             self.hand_over_leadership(None).await;
             return ChangeOutcome::Moved;
         }
-        let text = format!("replaced {} by {}", name(old), name(new));
+        let text = format!("replaced {} with {}", name(old), name(new));
         let change = ChangeMembers::Batch(vec![
             ChangeMembers::AddVoterIds(BTreeSet::from([new])),
             ChangeMembers::RemoveVoters(BTreeSet::from([old])),
@@ -311,10 +325,10 @@ impl Inner {
         let voters: BTreeSet<_> = members.membership().voter_ids().collect();
         if let Some(to) = to {
             if to == self.id {
-                return ChangeOutcome::Made(format!("{} leads already", name(to)));
+                return ChangeOutcome::Made(format!("node {} is already the leader", name(to)));
             }
             if !voters.contains(&to) {
-                return ChangeOutcome::Refused(format!("{} is no voter", name(to)));
+                return ChangeOutcome::Refused(format!("node {} is not a voter", name(to)));
             }
             // A transfer cannot be canceled, and stops writes until another node leads.
             self.await_metrics(|| !self.is_silent(to)).await;
@@ -325,7 +339,9 @@ impl Inner {
                 ));
             }
         } else if voters.len() == 1 {
-            return ChangeOutcome::Refused("there is no other voter".to_owned());
+            return ChangeOutcome::Refused(
+                "cannot transfer leadership: there is no other voter".to_owned(),
+            );
         }
         // A disk may just be slow.
         for _ in 0..HAND_OVER_TRIES {
@@ -335,11 +351,11 @@ impl Inner {
                 self.await_successor().await;
             }
             if let Some(leader) = self.leader.borrow().as_ref().filter(|it| it.id != self.id) {
-                let text = format!("{} at {} leads now", name(leader.id), leader.member);
+                let text = format!("{} at {} is now the leader", name(leader.id), leader.member);
                 return ChangeOutcome::Made(text);
             }
         }
-        ChangeOutcome::Failed("nobody has taken over in time".to_owned())
+        ChangeOutcome::Failed("the leadership transfer timed out".to_owned())
     }
 
     /// Commits a change of the members that was decided upon `base`.
@@ -363,14 +379,18 @@ impl Inner {
             }
             Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_)))) => {
                 ChangeOutcome::Refused(
-                    "the members were changed meanwhile: look, and ask again".to_owned(),
+                    "the membership changed concurrently: check `quorate cluster status` and try \
+                     again"
+                        .to_owned(),
                 )
             }
             Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
                 ChangeOutcome::Refused(self.with_hex_ids(error.to_string()))
             }
             Ok(Err(error)) => ChangeOutcome::Failed(self.with_hex_ids(error.to_string())),
-            Err(_) => ChangeOutcome::Failed(format!("not committed within {COMMIT_LIMIT:?}")),
+            Err(_) => ChangeOutcome::Failed(format!(
+                "the change was not committed within {COMMIT_LIMIT:?}"
+            )),
         }
     }
 
@@ -397,7 +417,7 @@ impl Inner {
         }
         let command = Command::Retire { nodes: ids.into_iter().collect() };
         if let Err(error) = self.propose(command, Instant::now() + COMMIT_LIMIT).await {
-            tracing::warn!(%error, "removed ids were not kept");
+            tracing::warn!(%error, "failed to record the IDs of removed nodes");
         }
     }
 
@@ -422,8 +442,8 @@ impl Inner {
         let live = voters.len() - silent.len();
         (live <= voters.len() / 2).then(|| {
             format!(
-                "of the {} voters that would be left only {live} answer (not {}): the cluster \
-                 could not write; start them first",
+                "the change would lose quorum: only {live} of the {} remaining voters are \
+                 reachable (unreachable: {}); start the unreachable voters first",
                 voters.len(),
                 names(&silent)
             )

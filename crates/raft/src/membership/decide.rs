@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::MembershipError;
 use super::change::TURN_LIMIT;
 use super::heard::{Heard, Neighbour};
+use super::introductions::explain_failed_hello;
 use crate::identity::{Identity, IdentityError, KnownPeers, Target};
 use crate::inner::Inner;
 use crate::node::Node;
@@ -77,30 +78,41 @@ fn describe(
         let with: Vec<_> =
             foreign.iter().map(|(address, it)| format!("{address} with {}", it.configs)).collect();
         let what = format!(
-            "this node is a cluster of its own with {}, and its `peers` are others ({}): it does not \
-             serve until you decide whose data stay",
+            "cluster ID conflict: this node is a single-node cluster with {}, but `peers` lists \
+             nodes of other clusters ({}). It rejects client requests until you choose which data \
+             to keep",
             counted(me.configs),
             listed(&with)
         );
         let keep = command("keep");
         let todo = if rank(me) > rank(them) {
             format!(
-                "to keep its data run `{keep}`, and `join {my_address} --give-up-data` at the \
-                 others; to give them up and join {best} run `{join}`"
+                "to keep this node's data, run `{keep}` here and `quorate cluster join \
+                 {my_address} --give-up-data` on the other nodes; to set it aside and join \
+                 {best}, run `{join}`"
             )
         } else {
-            format!("to give its data up and join {best} run `{join}`; to keep them run `{keep}`")
+            format!(
+                "to set this node's data aside and join {best}, run `{join}`; to keep it, run \
+                 `{keep}`"
+            )
         };
         return Some(Problem::new(what, todo));
     }
-    let what = format!("`peers` or the members name nodes that belong to other clusters: {others}");
+    let what = format!(
+        "cluster ID conflict: `peers` or the member list includes nodes that belong to other \
+         clusters ({others}). They do not replicate this cluster's data"
+    );
     let todo = if rank(me) > rank(them) {
         format!(
-            "correct `peers`, or have them join: at each, `quorate cluster join {my_address} \
-             --give-up-data`"
+            "correct `peers`, or run `quorate cluster join {my_address} --give-up-data` on each \
+             of those nodes"
         )
     } else {
-        format!("correct `peers`, or have this node give up its data and join: `{join}`")
+        format!(
+            "correct `peers`, or set this node's data aside and join the other cluster with \
+             `{join}`"
+        )
     };
     Some(Problem::new(what, todo))
 }
@@ -218,7 +230,7 @@ impl Inner {
     async fn remember(&self, past: KnownPeers) {
         // It is tried again, and until then asked again after a restart.
         if let Err(error) = self.rewrite(|identity| identity.remember(past)).await {
-            tracing::debug!(%error, "what is known of the peers was not kept");
+            tracing::debug!(%error, "failed to save the known peers");
         }
     }
 
@@ -267,7 +279,10 @@ impl Node {
     pub async fn keep(&self) -> Result<String, MembershipError> {
         let inner = &self.inner;
         if !inner.decision.is_open() {
-            return Ok("nothing: this node does not wait for a decision".to_owned());
+            return Ok(
+                "nothing to do: this node is not waiting for a cluster ID conflict to be resolved"
+                    .to_owned(),
+            );
         }
         let peers = inner.myself.peers.clone();
         let kept = inner.rewrite(move |identity| {
@@ -276,13 +291,13 @@ impl Node {
             identity.remember(past)
         });
         if let Err(error) = kept.await {
-            return refused(format!("the decision cannot be kept: {error}"));
+            return refused(format!("cannot save the decision: {error}"));
         }
         inner.decision.set_open(false);
         inner.introductions.repeat();
         Ok(format!(
-            "this node serves with what it has; have the others join it: at each, `quorate cluster \
-             join {} --give-up-data`",
+            "this node keeps its data and serves clients; to add the other nodes, run `quorate \
+             cluster join {} --give-up-data` on each of them",
             inner.myself.me.peer
         ))
     }
@@ -300,18 +315,18 @@ impl Node {
     ) -> Result<(u64, String), MembershipError> {
         let inner = &self.inner;
         let Ok(_turn) = tokio::time::timeout(TURN_LIMIT, inner.changing.lock()).await else {
-            return refused("another change of the members is under way");
+            return refused("another membership change is in progress: try again later");
         };
         let cluster = inner.cluster_at(address).await?;
         let own = inner.peers.cluster.get().copied();
         if own == Some(cluster) {
-            return Ok((cluster, format!("{address} is of this node's cluster already")));
+            return Ok((cluster, format!("this node is already in the same cluster as {address}")));
         }
         let target = Target { cluster, address: address.to_owned() };
         if own.is_none() {
             return match inner.rewrite(|identity| identity.seek(target)).await {
-                Ok(()) => Ok((cluster, format!("joins the cluster of {address}"))),
-                Err(error) => refused(format!("that cannot be kept: {error}")),
+                Ok(()) => Ok((cluster, format!("joining the cluster of {address}"))),
+                Err(error) => refused(format!("cannot prepare to join: {error}")),
             };
         }
         inner.may_leave(gives_up_data).await?;
@@ -321,9 +336,11 @@ impl Node {
         let left = match inner.cluster_at(address).await {
             Ok(again) if again == cluster => {
                 let kept = inner.rewrite(|identity| identity.seek(target)).await;
-                kept.or_else(|error| refused(format!("that cannot be kept: {error}")))
+                kept.or_else(|error| refused(format!("cannot prepare to join: {error}")))
             }
-            Ok(_) => refused(format!("{address} has moved to another cluster: ask again")),
+            Ok(_) => {
+                refused(format!("the node at {address} has moved to another cluster: try again"))
+            }
             Err(error) => Err(error),
         };
         if let Err(error) = left {
@@ -333,12 +350,13 @@ impl Node {
         tracing::info!(
             address,
             cluster = format!("{cluster:016x}"),
-            "gives up what it has and joins another cluster, as an operator said"
+            "setting local data aside to join another cluster, as requested by an operator"
         );
         inner.decision.anew.cancel();
         let aside = inner.identity.lock().await.aside();
         let text = format!(
-            "what this node had is set aside in {}; it starts anew and joins the cluster of {address}",
+            "this node's data will be set aside in {}; the node restarts and joins the cluster \
+             of {address}",
             aside.display()
         );
         Ok((cluster, text))
@@ -359,29 +377,29 @@ impl Inner {
     async fn cluster_at(&self, address: &str) -> Result<u64, MembershipError> {
         let me = &self.myself.me.peer;
         if address == me {
-            return refused(format!("{address} is this node: name one of the cluster to join"));
+            return refused(format!(
+                "{address} is this node's own address: specify a member of the cluster to join"
+            ));
         }
         if is_loopback(me) && !is_loopback(address) {
             return refused(format!(
-                "the nodes of other machines cannot reach this one at {me}: start it with \
-                 `advertise`, `peers` and their cluster secret first"
+                "this node advertises the loopback address {me}, which other hosts cannot reach: \
+                 restart it with `advertise`, `peers` and the cluster secret first"
             ));
         }
         match self.hello(address).await {
             Ok(reply) => match reply.cluster_id {
                 Some(cluster) => Ok(cluster),
                 None => refused(format!(
-                    "the node at {address} belongs to no cluster, or is leaving it: name another"
+                    "the node at {address} is not in a cluster, or is leaving its cluster: \
+                     specify another member"
                 )),
             },
-            Err(status) if status.code() == tonic::Code::Unauthenticated => refused(format!(
-                "the node at {address} has another cluster secret: give both the same \
-                 cluster_secret_file"
-            )),
-            Err(status) => refused(format!(
-                "no node answers at {address} ({}): write HOST:PORT of its peer listener",
-                status.message()
-            )),
+            Err(status) => {
+                let remedy = "check that the node is running and that the address has its peer \
+                              port (default 7848)";
+                refused(explain_failed_hello(address, &status, remedy))
+            }
         }
     }
 
@@ -398,16 +416,16 @@ impl Inner {
             futures_util::future::join_all(asked).await.into_iter().flatten().collect();
         if !there.is_empty() {
             return refused(format!(
-                "this node is a member of a cluster with {}: remove it there first (`quorate \
-                 cluster remove {}`)",
+                "this node is still in a cluster with {}: remove it from that cluster first \
+                 (`quorate cluster remove {}`)",
                 listed(&there),
                 self.myself.me.peer
             ));
         }
         if !gives_up_data {
             return refused(format!(
-                "this node has data of its own ({} and what else was written) which it would no \
-                 longer serve: say so with --give-up-data, and they are set aside",
+                "this node has its own data ({} and any other stored data), which it stops \
+                 serving when it joins: pass --give-up-data to set the data aside",
                 counted(self.as_neighbour().configs)
             ));
         }

@@ -17,6 +17,7 @@ use crate::identity::{Identity, IdentityError, Target};
 use crate::inner::Inner;
 use crate::peer::codec::member_in;
 use crate::peer::wire::HelloReply;
+use crate::peer::wrong_port;
 use crate::problem::{About, Problem, listed};
 use crate::types::{Member, NodeId};
 
@@ -63,8 +64,10 @@ impl Inner {
             match &round {
                 Round::Found(members) => {
                     if let Err(error) = self.found(members.clone()).await {
-                        let what = format!("the cluster cannot be founded: {error}");
-                        refused = Some(Problem::new(what, "see the data directory's disk"));
+                        let what = format!(
+                            "cannot bootstrap the cluster, so this node is not ready: {error}"
+                        );
+                        refused = Some(Problem::new(what, "check the disk of the data directory"));
                     }
                 }
                 Round::Exists(peer) => match self.ask_to_join(peer).await {
@@ -79,8 +82,12 @@ impl Inner {
                 | Round::Waits
                 | Round::Seeks(_) => {}
             }
-            let is_ordinary = leaderless.is_some()
-                || matches!(round, Round::Silent(_) | Round::Waits | Round::Seeks(_));
+            if matches!(round, Round::Silent(_) | Round::Waits) {
+                refused = self.wrong_port_problem();
+            }
+            let is_ordinary = refused.is_none()
+                && (leaderless.is_some()
+                    || matches!(round, Round::Silent(_) | Round::Waits | Round::Seeks(_)));
             let patience = if is_ordinary { FOUNDING_PATIENCE } else { PATIENCE };
             let hindrance = refused.or(leaderless).or_else(|| self.myself.hindrance(&round));
             self.problems.set(About::Founding, hindrance, patience);
@@ -92,6 +99,20 @@ impl Inner {
             }
         }
         self.problems.set(About::Founding, None, Duration::ZERO);
+    }
+
+    /// Returns an alarm if `peers` lists HTTP or client gRPC ports.
+    fn wrong_port_problem(&self) -> Option<Problem> {
+        let peers = self.myself.peers.iter();
+        let wrong: Vec<_> = peers.filter(|peer| self.hearing.of(peer).is_wrong_port).collect();
+        (!wrong.is_empty()).then(|| {
+            let what = format!(
+                "bootstrap is incomplete, so this node is not ready: `peers` lists addresses that \
+                 are not peer ports ({})",
+                listed(&wrong)
+            );
+            Problem::new(what, wrong_port::REMEDY)
+        })
     }
 
     async fn round(&self) -> Round {
@@ -177,7 +198,7 @@ impl Inner {
                 tracing::info!(
                     cluster = format!("{cluster:016x}"),
                     voters = voters.len(),
-                    "founded the cluster"
+                    "bootstrapped the cluster"
                 );
                 Ok(())
             }
@@ -228,31 +249,46 @@ impl Myself {
         let add = format!("quorate cluster add {}", self.me.peer);
         let (what, todo) = match round {
             Round::Silent(peers) => (
-                format!("there is no cluster yet: {} must answer first", listed(peers)),
-                "start them with the same `peers` and cluster secret, or correct `peers`"
+                format!(
+                    "bootstrap is incomplete: no response from {}. This node is not ready until \
+                     all `peers` respond",
+                    listed(peers)
+                ),
+                "start those nodes with the same `peers` and cluster secret, or correct `peers`"
                     .to_owned(),
             ),
             Round::Differs(peer) => (
                 format!(
-                    "there is no cluster yet: {peer} has other `peers` than this node, calls itself \
-                     otherwise, or only joins"
+                    "bootstrap is incomplete, so this node is not ready: {peer} has a different \
+                     `peers` list, advertises another address, or has `join_only` set"
                 ),
-                "give all nodes the same `peers`, each with its own `advertise` among them"
+                "set the same `peers` on all nodes, and include each node's `advertise` address \
+                 in the list"
                     .to_owned(),
             ),
             Round::Torn(peers) => (
-                format!("`peers` belong to different clusters: {}", listed(peers)),
-                format!("say which to join: `{}`", self.command("join HOST:PORT")),
+                format!(
+                    "this node cannot choose a cluster and is not ready: `peers` lists nodes of \
+                     different clusters ({})",
+                    listed(peers)
+                ),
+                format!("choose the cluster to join with `{}`", self.command("join HOST:PORT")),
             ),
             Round::Waits => (
-                "this node belongs to no cluster, and none of its `peers` does".to_owned(),
-                format!("add it at a member of one: `{add}`"),
+                "this node is not ready: it is waiting to join a cluster, and none of its \
+                 `peers` is in one"
+                    .to_owned(),
+                format!("run `{add}` on a member of the cluster"),
             ),
             Round::Seeks(address) => (
                 format!(
-                    "no member of the cluster of {address} answers, which this node is to join"
+                    "this node is not ready: it is waiting to join the cluster of {address}, but \
+                     no member responds"
                 ),
-                format!("start it, or name another: `{}`", self.command("join HOST:PORT")),
+                format!(
+                    "start that node, or specify another member with `{}`",
+                    self.command("join HOST:PORT")
+                ),
             ),
             Round::Exists(_) | Round::Other(_) | Round::Found(_) => return None,
         };
@@ -264,15 +300,22 @@ impl Myself {
 fn tell(round: &Round) {
     match round {
         Round::Silent(peers) => {
-            tracing::info!("waits for {} to found the cluster", listed(peers));
+            tracing::info!(peers = peers.join(","), "waiting for peers to bootstrap the cluster");
         }
         Round::Exists(peer) => {
-            tracing::info!("asks {peer}, which belongs to a cluster, to join it")
+            tracing::info!(peer, "requesting to join an existing cluster")
         }
-        Round::Waits => tracing::info!("waits for a cluster to join"),
-        Round::Seeks(address) => tracing::info!("waits for the cluster of {address} to join it"),
-        Round::Other(id) => tracing::info!("node {id:016x} founds the cluster"),
-        Round::Found(members) => tracing::info!(members = members.len(), "founds the cluster"),
+        Round::Waits => tracing::info!("waiting for a cluster to join"),
+        Round::Seeks(address) => {
+            tracing::info!(address, "waiting for a member of the cluster to join")
+        }
+        Round::Other(id) => tracing::info!(
+            node = format!("{id:016x}"),
+            "waiting for another node to bootstrap the cluster"
+        ),
+        Round::Found(members) => {
+            tracing::info!(members = members.len(), "bootstrapping the cluster")
+        }
         // They are problems from the beginning.
         Round::Differs(_) | Round::Torn(_) => {}
     }
@@ -280,11 +323,11 @@ fn tell(round: &Round) {
 
 #[derive(Debug, thiserror::Error)]
 enum FoundError {
-    #[error("the cluster id cannot be kept")]
+    #[error("cannot save the cluster ID")]
     Identity(#[from] IdentityError),
-    #[error("no random number")]
+    #[error("cannot generate a random cluster ID")]
     Random(#[from] std::io::Error),
-    #[error("raft refused: {0}")]
+    #[error("Raft initialization failed: {0}")]
     Refused(String),
 }
 

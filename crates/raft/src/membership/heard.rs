@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use crate::peer::wire;
+use crate::peer::{wire, wrong_port};
 use crate::types::NodeId;
 
 /// A node with another secret is spoken of for so long after it called last: they call every two
@@ -51,6 +51,8 @@ pub(crate) struct Heard {
     pub(crate) answers: bool,
     /// Whether it refused this node's secret when it was asked last.
     pub(crate) refuses_secret: bool,
+    /// Whether the last hello reached an HTTP or client gRPC port instead of a peer port.
+    pub(crate) is_wrong_port: bool,
 }
 
 /// Who has another secret than this node.
@@ -82,6 +84,7 @@ impl Hearing {
         heard.answers = reply.is_ok();
         heard.refuses_secret =
             reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unauthenticated);
+        heard.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
         if let Ok(reply) = reply {
             heard.neighbour = Some(Neighbour::from(reply));
         }
@@ -150,12 +153,12 @@ mod tests {
         let refused = Err(tonic::Status::unauthenticated("wrong cluster secret"));
         hearing.note("a:1", &refused);
         hearing.note_strange(Stranger::Known("b:1".to_owned()));
-        hearing.note_strange(Stranger::Unknown("a caller from ::1".to_owned()));
+        hearing.note_strange(Stranger::Unknown("a peer at ::1".to_owned()));
         let both = BTreeSet::from(["a:1".to_owned(), "b:1".to_owned()]);
         assert_eq!(hearing.strange(), both);
         tokio::time::advance(CALLS_PAUSE).await;
         hearing.note("a:1", &Ok(wire::HelloReply::default()));
-        hearing.note_strange(Stranger::Unknown("a caller from ::1".to_owned()));
+        hearing.note_strange(Stranger::Unknown("a peer at ::1".to_owned()));
         assert_eq!(hearing.strange().len(), 1);
         hearing.note_strange(Stranger::Known("b:1".to_owned()));
         assert_eq!(hearing.strange().len(), 1);

@@ -117,8 +117,8 @@ impl Inner {
     pub(crate) async fn admit(&self, who: &Introduction) -> Result<(), String> {
         if self.applied.store.is_retired(who.id) {
             return Err(format!(
-                "node {:016x} was removed from this cluster: delete its data directory, and it \
-                 may join under a new id",
+                "node {:016x} was removed from this cluster: delete its data directory so that \
+                 it can join with a new ID",
                 who.id
             ));
         }
@@ -156,8 +156,9 @@ impl Inner {
         }
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
         Err(format!(
-            "the data directory of node {:016x} is an old copy: its log ends at index {}, but it \
-             has confirmed index {}; move it away and start empty",
+            "the data directory of node {:016x} is an outdated copy: its log ends at index {}, \
+             but the node has acknowledged index {}; move the directory aside and start the node \
+             with an empty one",
             who.id,
             index(who.last),
             index(acknowledged),
@@ -259,7 +260,10 @@ impl Inner {
         let wire::HelloReply { node_id, member, run, feature_level, release, .. } = reply;
         let who = introduction(node_id, member, run, (release, feature_level));
         if let Err(why) = self.admit(&who).await {
-            let what = format!("node {node_id:016x} at {} takes no part", who.member);
+            let what = format!(
+                "node {node_id:016x} at {} was rejected and cannot participate in the cluster",
+                who.member
+            );
             return Probed::Rejected(node_id, Problem::new(what, why));
         }
         if let Some(run) = who.run {

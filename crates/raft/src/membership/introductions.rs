@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
+use tokio::time::{Instant, timeout_at};
 
 use crate::met::{Introduction, Run};
 use crate::peer::codec::{id_in, id_out, member_in, member_out};
-use crate::peer::{Credentials, client, wire};
+use crate::peer::{Credentials, client, wire, wrong_port};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, Member, NodeId};
 
@@ -58,12 +59,46 @@ impl Myself {
         };
         let mut client = client(address, &self.credentials, None, None)
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
-        match tokio::time::timeout(self.credentials.timing.hello_timeout(), client.hello(request))
-            .await
-        {
-            Ok(reply) => Ok(reply?.into_inner()),
-            Err(_) => Err(tonic::Status::deadline_exceeded("no answer")),
+        let deadline = Instant::now() + self.credentials.timing.hello_timeout();
+        match timeout_at(deadline, client.hello(request)).await {
+            Ok(Ok(reply)) => Ok(reply.into_inner()),
+            Ok(Err(status)) => Err(self.diagnose(address, status, deadline).await),
+            Err(_) => Err(tonic::Status::deadline_exceeded("request timed out")),
         }
+    }
+
+    /// Returns the wrong-port status if that is why a hello failed, and otherwise `status`.
+    async fn diagnose(
+        &self,
+        address: &str,
+        status: tonic::Status,
+        deadline: Instant,
+    ) -> tonic::Status {
+        // With a secret, the TLS handshake has already classified the failure.
+        let is_plaintext =
+            self.credentials.secure.is_none() && !self.credentials.host.is_simulated();
+        let may_be_http = is_plaintext && status.code() != tonic::Code::Unauthenticated;
+        // Every release implements the hello RPC on its peer port.
+        let is_wrong_port = status.code() == tonic::Code::Unimplemented
+            || (may_be_http
+                && timeout_at(deadline, wrong_port::serves_http(address)).await.unwrap_or(false));
+        if is_wrong_port { wrong_port::status() } else { status }
+    }
+}
+
+/// Explains to an operator why a hello to `address` failed. `remedy` applies if the node is
+/// unreachable.
+pub(super) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy: &str) -> String {
+    let use_peer_port = wrong_port::REMEDY;
+    if wrong_port::is_cause_of(status) {
+        format!("{address} is not a peer port: {use_peer_port}")
+    } else if status.code() == tonic::Code::Unauthenticated {
+        format!(
+            "cluster secret mismatch with {address}: use the same cluster_secret_file on both \
+             nodes. If they already match, check the node certificates and {use_peer_port}"
+        )
+    } else {
+        format!("cannot reach a node at {address} ({}): {remedy}", status.message())
     }
 }
 
@@ -157,7 +192,7 @@ impl Introductions {
 
     /// This process must not go on as this node.
     pub(super) fn give_up(&self, why: String) {
-        tracing::error!(%why, "this node must not take part");
+        tracing::error!(%why, "the cluster rejected this node");
         self.refused.send_if_modified(|refused| {
             let is_first = refused.is_none();
             refused.get_or_insert(why);

@@ -29,7 +29,7 @@ impl Inner {
         for _ in 0..2 {
             match self.join_at(&address).await {
                 Ok(wire::JoinReply { accepted: true, .. }) => {
-                    tracing::info!("accepted as a member");
+                    tracing::info!("join request accepted");
                     // The leader calls now; until it has, there is nothing to ask again.
                     let _founded_or_late = tokio::time::timeout(JOIN_TIMEOUT, async {
                         while !self.is_initialized().await {
@@ -40,19 +40,22 @@ impl Inner {
                     return None;
                 }
                 Ok(reply) if !reply.refused.is_empty() => {
-                    let what = format!("{address} does not take this node in");
+                    let what =
+                        format!("this node is not ready: {address} rejected its join request");
                     return Some(JoinObstacle::Refused(Problem::new(what, reply.refused)));
                 }
                 Ok(wire::JoinReply { leader: Some(leader), .. }) => address = leader.peer,
                 Ok(_) => {
                     let what = format!(
-                        "the cluster of {address} has no leader, which could take this node in"
+                        "this node is not ready: it cannot join the cluster of {address}, which \
+                         has no leader"
                     );
-                    let todo = "start its other members; if the disks of its majority are lost, restore a backup";
+                    let todo = "start the other members; if a majority of them lost their data, restore \
+                         a backup";
                     return Some(JoinObstacle::NoLeader(Problem::new(what, todo)));
                 }
                 Err(status) => {
-                    tracing::debug!(%address, %status, "asking to join failed");
+                    tracing::debug!(%address, %status, "join request failed");
                     return None;
                 }
             }
@@ -71,7 +74,7 @@ impl Inner {
         let mut client = client(address, &self.myself.credentials, None, None)
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
         let asked = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
-        Ok(asked.map_err(|_| tonic::Status::deadline_exceeded("no answer"))??.into_inner())
+        Ok(asked.map_err(|_| tonic::Status::deadline_exceeded("request timed out"))??.into_inner())
     }
 
     /// Answers an empty node.
@@ -87,7 +90,10 @@ impl Inner {
         }
         let level = self.feature_level();
         if who.feature_level < level {
-            return refused(format!("this cluster is at feature level {level}: upgrade the node"));
+            return refused(format!(
+                "the cluster is at feature level {level}, which the joining node does not \
+                 support: upgrade that node"
+            ));
         }
         let leader = self.leader.borrow().clone();
         match leader {

@@ -73,8 +73,8 @@ impl Inner {
                 Some(step) => self.make(step, &members).await,
                 None => self.raise_level(&members).await,
             };
-            let todo =
-                "it is tried again: see whether all members answer and have room on their disks";
+            let todo = "check that all members are reachable and have disk space; the leader retries \
+                 automatically";
             let problem = failed.map(|what| Problem::new(what, todo));
             self.problems.set(About::Change, problem, TRIED);
         }
@@ -87,7 +87,7 @@ impl Inner {
         self.retire(&done, gone.into_iter().collect()).await;
         match done {
             ChangeOutcome::Refused(why) | ChangeOutcome::Failed(why) => {
-                Some(format!("a change of the members is not made ({text}): {why}"))
+                Some(format!("membership change failed (intended result: {text}): {why}"))
             }
             ChangeOutcome::Made(_) | ChangeOutcome::Moved => None,
         }
@@ -101,7 +101,10 @@ impl Inner {
     ) -> Option<Step> {
         if members.membership().get_joint_config().len() > 1 {
             let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-            return Some(Step::new(nobody, "finished a change that was cut off".to_owned()));
+            return Some(Step::new(
+                nobody,
+                "completed an interrupted membership change".to_owned(),
+            ));
         }
         if let Some(step) = self.follow_moved(members).await {
             return Some(step);
@@ -153,7 +156,7 @@ impl Inner {
             if is_there {
                 // A backup has no addresses.
                 let text = if held.peer.is_empty() {
-                    format!("{id:016x} is at {told}")
+                    format!("set the address of {id:016x} to {told}")
                 } else {
                     format!("{id:016x} moved from {held} to {told}")
                 };
@@ -167,7 +170,7 @@ impl Inner {
     fn promotion(&self, id: NodeId, voters: &BTreeSet<NodeId>) -> Option<Step> {
         let live = voters.iter().filter(|voter| !self.is_silent(**voter)).count() + 1;
         (live > voters.len().div_ceil(2)).then(|| {
-            let text = format!("learner {id:016x} has caught up and votes now");
+            let text = format!("promoted learner {id:016x} to voter");
             Step::new(ChangeMembers::AddVoterIds(BTreeSet::from([id])), text)
         })
     }
@@ -183,7 +186,7 @@ impl Inner {
                 ChangeMembers::AddVoterIds(BTreeSet::from([new])),
                 ChangeMembers::RemoveVoters(BTreeSet::from([old])),
             ]);
-            let text = format!("{new:016x} takes the place of {old:016x}, whose disk was lost");
+            let text = format!("replaced voter {old:016x}, which lost its data, with {new:016x}");
             Step { change, text, gone: Some(old) }
         })
     }
@@ -205,7 +208,10 @@ impl Inner {
                 tracing::info!(level = common, "raised the feature level");
                 None
             }
-            Err(error) => Some(format!("the feature level is not raised to {common}: {error}")),
+            Err(error) => Some(format!(
+                "cannot raise the feature level to {common}, so newer features stay unavailable: \
+                 {error}"
+            )),
         }
     }
 

@@ -28,20 +28,28 @@ const STRANGE: Duration = Duration::from_secs(1);
 fn leaderless(silent: &[String], taken: &[String], voters: usize) -> Problem {
     if voters - silent.len() <= voters / 2 {
         let what = format!(
-            "no majority, and nothing can be written: of {voters} voters there is no answer from {}",
-            listed(silent)
+            "quorum lost: {} of {voters} voters are unreachable ({}). Writes fail until a \
+             majority is reachable",
+            silent.len(),
+            silent.join(", ")
         );
         if taken.is_empty() {
-            return Problem::new(what, "start them, or mend the way to them");
+            return Problem::new(what, "start those nodes, or repair the network");
         }
         let taken = listed(taken);
         return Problem::new(
             what,
-            format!("start them with their own data directories: other nodes answer at {taken}"),
+            format!(
+                "start those nodes with their original data directories; different nodes now \
+                 respond at {taken}"
+            ),
         );
     }
-    let what = format!("no leader, although a majority of the {voters} voters answers");
-    Problem::new(what, "see the logs of the others, above all for full disks")
+    let what = format!(
+        "no leader, although a majority of the {voters} voters is reachable. Writes fail until a \
+         leader is elected"
+    );
+    Problem::new(what, "check the logs of the other nodes, especially for full disks")
 }
 
 impl Inner {
@@ -97,8 +105,12 @@ impl Inner {
             .collect();
         self.problems.end(|it| matches!(it, About::Silence(id) if !silent.contains_key(id)));
         for (id, address) in silent {
-            let todo = "start it; if its disk is lost, start it with an empty data directory";
-            let problem = Problem::new(format!("member {address} does not answer"), todo);
+            let todo =
+                "start that node; if it lost its disk, start it with an empty data directory";
+            let problem = Problem::new(
+                format!("member {address} is unreachable and receives no updates"),
+                todo,
+            );
             self.problems.set(About::Silence(id), Some(problem), SILENT);
         }
     }
@@ -110,12 +122,13 @@ impl Inner {
             let place = members.iter().find(|(_, held, votes)| *votes && held.peer == member.peer);
             if let Some((old, ..)) = place {
                 let what = format!(
-                    "the new node {id:016x} at {member} does not vote in the place of {old:016x}"
+                    "replacement node {id:016x} at {member} is not a voter, because voter \
+                     {old:016x} with the same address is still a member"
                 );
                 let replace = self.myself.command(&format!("replace {old:016x} {id:016x}"));
                 waiting.insert(
                     *id,
-                    Problem::new(what, format!("if its disk is lost run `{replace}`")),
+                    Problem::new(what, format!("if the old node lost its disk, run `{replace}`")),
                 );
             }
         }
@@ -130,14 +143,21 @@ impl Inner {
         self.problems.end(|it| matches!(it, About::Secret(name) if !strange.contains(name)));
         for address in strange {
             let what = if !self.myself.credentials.secrets.is_empty() {
-                format!("{address} has another cluster secret than this node, or none")
+                format!(
+                    "cluster secret mismatch: {address} has a different cluster secret or none, \
+                     so the nodes cannot communicate"
+                )
             } else {
-                format!("{address} has a cluster secret, and this node has none")
+                format!(
+                    "cluster secret mismatch: {address} has a cluster secret and this node has \
+                     none, so the nodes cannot communicate"
+                )
             };
             let todo = if self.myself.credentials.has_certificates() {
-                "give all nodes the same cluster_secret_file, and certificates of the same peer_ca_file"
+                "use the same cluster_secret_file on all nodes, and certificates signed by the \
+                 CA in peer_ca_file"
             } else {
-                "give all nodes the same cluster_secret_file"
+                "use the same cluster_secret_file on all nodes"
             };
             let problem = Problem::new(what, todo);
             self.problems.set(About::Secret(address), Some(problem), STRANGE);
@@ -159,8 +179,8 @@ impl Inner {
         };
         let caller = match (says.filter(is_known), from) {
             (Some(name), _) => Stranger::Known(name.to_owned()),
-            (None, Some(ip)) => Stranger::Unknown(format!("a caller from {ip}")),
-            (None, None) => Stranger::Unknown("an unknown caller".to_owned()),
+            (None, Some(ip)) => Stranger::Unknown(format!("a peer at {ip}")),
+            (None, None) => Stranger::Unknown("an unknown peer".to_owned()),
         };
         self.hearing.note_strange(caller);
     }
@@ -174,7 +194,7 @@ mod tests {
     fn a_lost_majority_names_who_is_missing() {
         let silent = ["b:1".to_owned(), "c:1".to_owned()];
         let text = leaderless(&silent, &[], 3).to_string();
-        assert!(text.contains("of 3 voters there is no answer from b:1 and c:1: start"), "{text}");
+        assert!(text.contains("quorum lost: 2 of 3 voters are unreachable (b:1, c:1)"), "{text}");
         for (silent, voters, has_majority) in [
             (&silent[..1], 3, true),
             (&silent[..1], 2, false),

@@ -13,7 +13,7 @@ use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_
 
 /// A peer sent something that is not Raft.
 #[derive(Debug, thiserror::Error)]
-#[error("peer message lacks or garbles {0}")]
+#[error("malformed peer message: missing or invalid {0}")]
 pub(crate) struct Garbled(pub(crate) &'static str);
 
 impl From<Garbled> for tonic::Status {

@@ -46,14 +46,16 @@ fn accepted(listener: TcpListener, room: Room) -> impl Stream<Item = Arrival> {
             let (stream, from) = accept(&listener).await;
             let place = room.place(Who::Peer);
             match (&place, is_full) {
-                (None, false) => tracing::warn!(%from, "no room for connections of other nodes"),
-                (Some(_), true) => tracing::info!("room for connections of other nodes again"),
+                (None, false) => {
+                    tracing::warn!(%from, "connection limit reached; rejecting peer connections")
+                }
+                (Some(_), true) => tracing::info!("accepting peer connections again"),
                 (None, true) | (Some(_), false) => {}
             }
             is_full = place.is_none();
             let Some(place) = place else { continue };
             if let Err(error) = stream.set_nodelay(true) {
-                tracing::debug!(%error, "no delay not set");
+                tracing::debug!(%error, "failed to set TCP_NODELAY");
             }
             return Some((Arrival { stream, from, place }, (listener, room, is_full)));
         }
@@ -78,13 +80,13 @@ impl Arrival {
             Some(secure) => match secure.accept(stream).await {
                 Ok(stream) => stream,
                 Err(error) => {
-                    tracing::debug!(%from, %error, "no connection between nodes");
+                    tracing::debug!(%from, %error, "peer TLS handshake failed");
                     match error {
                         Refused::Stranger => {
                             inner.refuse_secret(None, Some(from.ip().to_canonical()));
                         }
                         Refused::Uncertified => inner.refuse_call(),
-                        Refused::Io(_) => {}
+                        Refused::WrongPort | Refused::Io(_) => {}
                     }
                     return None;
                 }

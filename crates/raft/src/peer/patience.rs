@@ -63,7 +63,10 @@ impl Unanswered {
                         return Some((answer?, Some((answers, unanswered))));
                     }
                     Err(_) if unanswered.is_overdue() => {
-                        return Some((Err(Status::unavailable("no answer in time")), None));
+                        return Some((
+                            Err(Status::unavailable("timed out waiting for an append response")),
+                            None,
+                        ));
                     }
                     Err(_) => {}
                 }

@@ -66,11 +66,13 @@ impl Ended {
     pub(super) fn error(&self) -> Option<RpcError> {
         self.0.get().map(|why| match why {
             Why::Circles => {
-                let text = "the entries that are to follow were purged";
+                let text = "the entries that the follower needs were purged";
                 RpcError::Network(NetworkError::from_string(text))
             }
             // It pauses after these.
-            Why::NoSpace => RpcError::Unreachable(Unreachable::from_string("no space on its disk")),
+            Why::NoSpace => {
+                RpcError::Unreachable(Unreachable::from_string("the follower's disk is full"))
+            }
         })
     }
 }

@@ -13,8 +13,8 @@ use tonic::codegen::{BoxFuture, Service, StdError, http};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Channel, Error};
 
-use super::WRONG_SECRET;
 use super::secure::Refused;
+use super::{WRONG_SECRET, wrong_port};
 use crate::host::Simulation;
 
 /// Where a client sends its calls.
@@ -31,10 +31,10 @@ type Mapped = MapErr<ResponseFuture, fn(Error) -> StdError>;
 /// The error of a call that did not get through.
 fn told(error: Error) -> StdError {
     let mut causes = successors(error.source(), |&cause| std::error::Error::source(cause));
-    if causes.any(|cause| matches!(cause.downcast_ref(), Some(Refused::Stranger))) {
-        Box::new(Status::unauthenticated(WRONG_SECRET))
-    } else {
-        Box::new(error)
+    match causes.find_map(|cause| cause.downcast_ref::<Refused>()) {
+        Some(Refused::Stranger) => Box::new(Status::unauthenticated(WRONG_SECRET)),
+        Some(Refused::WrongPort) => Box::new(wrong_port::status()),
+        Some(Refused::Uncertified | Refused::Io(_)) | None => Box::new(error),
     }
 }
 

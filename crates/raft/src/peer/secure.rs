@@ -32,6 +32,7 @@ use tokio_util::either::Either;
 use tonic::codegen::http::Uri;
 use tonic::codegen::{BoxFuture, Service};
 
+use super::wrong_port;
 use crate::certificates::{self, Certificates};
 
 /// For a handshake.
@@ -46,7 +47,9 @@ fn pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), 
     let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"peer");
     let key = PrivatePkcs8KeyDer::from([&KEY_HEAD, seed.as_ref()].concat());
     let key = any_eddsa_type(&key)?;
-    let public = key.public_key().ok_or(Error::General("no public key".to_owned()))?;
+    let public = key
+        .public_key()
+        .ok_or(Error::General("cannot derive a public key from the cluster secret".to_owned()))?;
     let public = CertificateDer::from(public.as_ref().to_vec());
     Ok((key, public))
 }
@@ -63,7 +66,7 @@ impl SharedKey {
         if self.known.contains(shown) {
             Ok(())
         } else {
-            Err(Error::General("another secret".to_owned()))
+            Err(Error::General("cluster secret mismatch".to_owned()))
         }
     }
 
@@ -80,7 +83,7 @@ impl SharedKey {
 
     /// Older versions are not offered.
     fn only_newest<T>() -> Result<T, Error> {
-        Err(Error::General("nodes speak TLS 1.3".to_owned()))
+        Err(Error::General("peer connections require TLS 1.3".to_owned()))
     }
 }
 
@@ -168,11 +171,14 @@ impl ClientCertVerifier for SharedKey {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
     /// The other end has another secret, or none.
-    #[error("another cluster secret")]
+    #[error("cluster secret mismatch")]
     Stranger,
     /// It shows the key of a secret where only a certificate counts: a node that has not changed yet, or nobody.
-    #[error("no certificate of a node")]
+    #[error("the peer presented no node certificate")]
     Uncertified,
+    /// The address is an HTTP or client gRPC port.
+    #[error("not a peer port")]
+    WrongPort,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -211,8 +217,10 @@ impl Secure {
         let provider = Arc::new(default_provider());
         let pairs: Vec<_> = secrets.iter().map(|secret| pair(secret)).collect::<Result<_, _>>()?;
         let known = pairs.iter().map(|(_, public)| public.clone()).collect();
-        let (key, public) =
-            pairs.into_iter().next().ok_or(Error::General("no secret".to_owned()))?;
+        let (key, public) = pairs
+            .into_iter()
+            .next()
+            .ok_or(Error::General("no cluster secret is configured".to_owned()))?;
         let shown = Arc::new(CertifiedKey::new(vec![public], key));
         let same = Arc::new(SharedKey { known, provider: Arc::clone(&provider) });
         let versions = &[&version::TLS13];
@@ -267,6 +275,7 @@ impl Secure {
         match self.shake(address).await {
             Ok(stream) => Ok(Stream::Right(Box::new(stream))),
             Err(_) if self.may_be_plain() => Ok(Stream::Left(dial(address).await?)),
+            Err(error) if wrong_port::failed_handshake(&error) => Err(Refused::WrongPort),
             Err(error) if is_strange(&error) => Err(Refused::Stranger),
             Err(error) => Err(error.into()),
         }

@@ -34,7 +34,7 @@ const REFUSALS_QUEUED: usize = quorate_core::kind::origin::MAX_REPLIES;
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// After so long not even heartbeats are taken, which wait for the disk like all others.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(60);
-const HANGS: &str = "the disk does not answer";
+const HANGS: &str = "the follower's disk is unresponsive";
 
 /// The peer service of this node.
 #[derive(Debug, Clone)]
@@ -76,14 +76,17 @@ impl PeerService {
             self.0.refuse_secret(caller.address(), caller.ip);
             return Err(Status::unauthenticated(WRONG_SECRET));
         }
-        hex(caller.metadata, FROM).ok_or_else(|| Status::unauthenticated("no sender"))
+        hex(caller.metadata, FROM)
+            .ok_or_else(|| Status::unauthenticated("the request has no sender node ID"))
     }
 
     /// Checks the secret, and that the call is addressed to this node.
     fn check_recipient(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_secret(caller)?;
         if hex(caller.metadata, TO) != Some(self.0.id) {
-            return Err(Status::failed_precondition("this address is another node"));
+            return Err(Status::failed_precondition(
+                "the request is addressed to a different node ID",
+            ));
         }
         Ok(from)
     }
@@ -93,19 +96,19 @@ impl PeerService {
     /// met it in founding, or was told to add it, does.
     async fn check_member(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let (from, metadata) = (self.check_recipient(caller)?, caller.metadata);
-        let theirs =
-            hex(metadata, CLUSTER).ok_or_else(|| Status::failed_precondition("no cluster id"))?;
+        let theirs = hex(metadata, CLUSTER)
+            .ok_or_else(|| Status::failed_precondition("the request has no cluster ID"))?;
         let ours = match self.0.peers.cluster.get() {
             Some(ours) => *ours,
             None => self.0.join_cluster(theirs).await.map_err(|error| {
-                Status::internal(format!("the cluster id cannot be kept: {error}"))
+                Status::internal(format!("cannot save the cluster ID: {error}"))
             })?,
         };
         if ours != theirs {
-            return Err(Status::failed_precondition("a node of another cluster"));
+            return Err(Status::failed_precondition("cluster ID mismatch"));
         }
         if self.0.applied.store.is_retired(from) {
-            return Err(Status::failed_precondition("a removed node"));
+            return Err(Status::failed_precondition("the sender was removed from the cluster"));
         }
         if !self.0.peers.met.admits(from, run_of(metadata)) {
             return Err(Status::failed_precondition(STRANGER));
@@ -129,7 +132,7 @@ fn run_of(metadata: &MetadataMap) -> Option<Run> {
 }
 
 fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("raft stopped: {error}"))
+    Status::unavailable(format!("Raft stopped: {error}"))
 }
 
 #[tonic::async_trait]
@@ -174,7 +177,7 @@ impl wire::peer_server::Peer for PeerService {
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
             // An error is the leader closing the stream or a broken link: it will open another.
             let request = append_in(request.ok()?)
-                .inspect_err(|error| tracing::warn!(%error, "append stream ended"))
+                .inspect_err(|error| tracing::warn!(%error, "closing the append stream after a malformed request"))
                 .ok()?;
             let term = request.vote.leader_id.term;
             inner.called.note(term, request.leader_commit.map(|id| id.index));
@@ -187,7 +190,7 @@ impl wire::peer_server::Peer for PeerService {
             } else if inner.log.admits(bytes) {
                 None
             } else {
-                Some(Status::resource_exhausted("no space for entries"))
+                Some(Status::resource_exhausted("the follower has no space for log entries"))
             };
             if let Some(status) = refused {
                 refuse.get_or_init(|| status);
@@ -269,7 +272,7 @@ impl wire::peer_server::Peer for PeerService {
     ) -> Answered<wire::AdministerReply> {
         self.check_member(Caller::of(&request)).await?;
         let change = request.into_inner().change;
-        let change = change.ok_or_else(|| Status::invalid_argument("an unknown change"))?;
+        let change = change.ok_or_else(|| Status::invalid_argument("unknown membership change"))?;
         Ok(Response::new(self.0.change(change.into()).await.into()))
     }
 

@@ -121,14 +121,14 @@ pub(super) async fn send(
         link.failures = 0;
     }
     let vote = sent.map_err(|status: Status| {
-        tracing::info!(node, index, why = status.message(), "a snapshot is given up");
+        tracing::info!(node, index, why = status.message(), "snapshot transfer aborted");
         if status.code() == Code::Unavailable {
             StreamingError::Unreachable(Unreachable::from_string(status))
         } else {
             network(status)
         }
     })?;
-    tracing::info!(node, index, "the snapshot is there");
+    tracing::info!(node, index, "snapshot transfer completed");
     Ok(SnapshotResponse::new(vote))
 }
 

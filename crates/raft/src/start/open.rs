@@ -33,7 +33,7 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// A file or socket.
-    #[error("{what}")]
+    #[error("cannot {what}")]
     Io {
         /// What was tried.
         what: &'static str,
@@ -43,8 +43,9 @@ pub enum StartError {
     },
     /// The log begins after the newest state that can be read.
     #[error(
-        "no snapshot verifies and the log begins after index {purged}: this node's data is lost; \
-         move {data_dir} away and start it empty, so that it joins again under a new id"
+        "this node's data is lost: the Raft log starts after index {purged}, and no valid \
+         snapshot covers the earlier entries; move {data_dir} aside and start the node with an \
+         empty data directory, so that it rejoins with a new ID"
     )]
     StateLost {
         /// Last entry that the log no longer has.
@@ -54,18 +55,18 @@ pub enum StartError {
     },
     /// A newer release has written what this one cannot apply.
     #[error(
-        "the cluster is at feature level {0}, and this release knows levels up to {FEATURE_LEVEL}: \
-         run the release that the other members run"
+        "the cluster is at feature level {0}, but this release supports levels up to \
+         {FEATURE_LEVEL}: run the release that the other members run"
     )]
     Newer(u32),
     /// No random number.
-    #[error("no random number: {0}")]
+    #[error("cannot generate a random number: {0}")]
     Random(io::Error),
     /// No keys come of the cluster's secret.
-    #[error("TLS between nodes cannot be set up: {0}")]
+    #[error("cannot set up TLS between nodes: {0}")]
     Secret(rustls::Error),
     /// openraft refused.
-    #[error("raft did not start: {0}")]
+    #[error("cannot start Raft: {0}")]
     Raft(String),
 }
 
@@ -94,14 +95,14 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
     let parent = std::fs::File::open(parent.unwrap_or(Path::new(".")));
     if let Err(error) = parent.and_then(|parent| parent.sync_all()) {
         // It may not be ours to read, as above the root of a volume.
-        tracing::debug!(%error, "the name of the data directory was not synced");
+        tracing::debug!(%error, "failed to sync the parent of the data directory");
     }
     let file = std::fs::File::options()
         .create(true)
         .truncate(false)
         .write(true)
         .open(data_dir.join("LOCK"))
-        .map_err(io_error("open the data directory's LOCK"))?;
+        .map_err(io_error("open the LOCK file in the data directory"))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(std::fs::TryLockError::WouldBlock) => Err(StartError::Locked(data_dir.to_owned())),
@@ -128,22 +129,22 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     let (log, handle) = LogStore::open_on(&config.host, &raft, log_options)?;
     let snapshot_dir = config.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
-        .map_err(io_error("open the snapshots"))?;
+        .map_err(io_error("open the snapshot directory"))?;
     // The log is purged up to a snapshot that is there by name, and a process that was killed may not have
     // made that durable.
     for dir in [&snapshot_dir, &config.data_dir] {
-        config.host.sync_dir(dir).map_err(io_error("fsync the snapshots"))?;
+        config.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
     }
     crate::backup::sweep(&config.data_dir.join("backup"))
-        .map_err(io_error("remove unfetched backups"))?;
+        .map_err(io_error("delete leftover backup files"))?;
     let folder = config.data_dir.join("sled");
     // A copy, perhaps on a disk of its own that is full, broken or away: the node starts without it.
     let sled = Disk::settle(&folder).unwrap_or_else(|error| {
-        tracing::warn!(%error, "sled/ is used as it is, if it can be");
+        tracing::warn!(%error, "failed to prepare the sled/ directory; using its current layout");
         Disk::place(&folder)
     });
     if let Err(error) = Disk::claim(&sled, &format!("{:016x}", identity.node_id())) {
-        tracing::warn!(%error, "it is not noted whose store is in sled/");
+        tracing::warn!(%error, "failed to record this node as the owner of the on-disk store");
     }
     let options = DiskOptions::default();
     let (state, rebuild) = load_state(config, &handle, &snapshots, &sled, &options)?;
@@ -155,7 +156,7 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
         // It has a thread and files of its own, and nothing depends on it.
         Disk::absent()
     } else {
-        Disk::open(&sled, &options, &state).map_err(io_error("start the store's thread"))?
+        Disk::open(&sled, &options, &state).map_err(io_error("start the on-disk store thread"))?
     };
     Ok(Opened {
         lock,
@@ -178,9 +179,9 @@ fn unfit(
     last: Option<LogId>,
 ) -> Option<&'static str> {
     if applied < snapshot {
-        Some("it is behind the newest snapshot")
+        Some("the store is behind the newest snapshot")
     } else if applied > last.max(snapshot) {
-        Some("it is ahead of the log")
+        Some("the store is ahead of the Raft log")
     } else {
         None
     }
@@ -205,7 +206,7 @@ fn load_state(
         // What is on its way out may fill the disk, and no log waits for its syncs yet.
         for folder in ["", "snapshot", "sled"] {
             if let Err(error) = removal::clear(&config.data_dir.join(folder), &mut || Ok(())) {
-                tracing::warn!(%error, "old files were not removed");
+                tracing::warn!(%error, "failed to delete discarded files");
             }
         }
         loaded = Disk::load(sled, options);
@@ -223,14 +224,14 @@ fn load_state(
         Loaded::Unusable { why, .. } => Some(why),
     };
     if let Some(why) = why {
-        tracing::error!(%why, "the store on disk is rebuilt from the snapshot and the log");
+        tracing::error!(%why, "rebuilding the on-disk store from the snapshot and the Raft log");
         if sled.exists() {
             // What is only missing room is of no use to whoever looks for damage.
             let moved =
                 if is_damaged { Disk::set_aside(sled).map(drop) } else { removal::discard(sled) };
             if let Err(error) = moved {
                 // It is suspended until it can be rebuilt.
-                tracing::warn!(%error, "the store on disk stays where it is");
+                tracing::warn!(%error, "failed to move the unusable on-disk store aside");
             }
         }
     }

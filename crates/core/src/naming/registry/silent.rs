@@ -169,7 +169,7 @@ impl Contents {
             if lost * 100 > all * patience.held_back_percent && !is_over {
                 kept.held_back = lost;
             } else {
-                tracing::info!(%service, lost, all, "instances of a node that is gone are removed");
+                tracing::info!(%service, lost, all, "removed the ephemeral instances of an unreachable node");
                 connected.iter().for_each(|record| self.drop_for_good(id, record.version));
             }
         }

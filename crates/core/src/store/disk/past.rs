@@ -142,8 +142,9 @@ impl PastFiles {
         // Up to the last record that is not gone all was read.
         let mut known = (0, 0);
         for stub in records {
-            let place =
-                stub.place().ok_or(Fault::Malformed("history: it was not read from here"))?;
+            let place = stub
+                .place()
+                .ok_or(Fault::Malformed("history: an entry has no location in this store"))?;
             let (file, bytes) = (place.file.number, place.bytes);
             known = known.max((file, place.end()));
             live_bytes += u64::from(bytes);
@@ -169,7 +170,7 @@ impl PastFiles {
             older.push_back((file, end));
         }
         if !held.is_empty() {
-            return Err(Fault::Malformed("history: a file is gone"));
+            return Err(Fault::Malformed("history: a file is missing"));
         }
         let newest = match older.pop_back() {
             // Not even begun.
@@ -256,7 +257,11 @@ impl PastFiles {
     fn roll(&mut self) -> Result<(), Fault> {
         let ended = &self.newest;
         ended.file.file.sync_data()?;
-        let number = ended.file.number.checked_add(1).ok_or(Fault::Malformed("history: number"))?;
+        let number = ended
+            .file
+            .number
+            .checked_add(1)
+            .ok_or(Fault::Malformed("history: the file number overflowed"))?;
         let next = Spool::create(&path_of(&self.dir, number), number)?;
         folder::sync_dir(&self.dir)?;
         let ended = std::mem::replace(&mut self.newest, next);

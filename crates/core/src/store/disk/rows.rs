@@ -262,7 +262,8 @@ fn insert(
         batch.insert(entry, [&[WHOLE], crc.as_slice(), row].concat());
         return Ok(0);
     }
-    let length = u32::try_from(row.len()).map_err(|_| Fault::Malformed("row over 4 GiB"))?;
+    let length =
+        u32::try_from(row.len()).map_err(|_| Fault::Malformed("row: larger than 4 GiB"))?;
     let chunks = chunks_of(length);
     batch.insert(
         entry,

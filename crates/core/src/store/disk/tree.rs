@@ -215,13 +215,14 @@ fn log_of(dir: &Path) -> Result<File, Fault> {
 /// The header. Each directory has one from its first batch on: without it, sled lost all and
 /// calls it a new one.
 pub(super) fn header_of(db: &sled::Db) -> Result<HeaderRow, Fault> {
-    let format = db.get(FORMAT_KEY)?.ok_or(Fault::Malformed("tree: it has no format"))?;
+    let format =
+        db.get(FORMAT_KEY)?.ok_or(Fault::Malformed("store: the format version is missing"))?;
     let format = <[u8; 4]>::try_from(&*format).map_err(|_| Fault::Malformed("format"))?;
     match u32::from_be_bytes(format) {
         FORMAT => {}
         other => return Err(Fault::Format(other)),
     }
-    let value = db.get(HEADER_KEY)?.ok_or(Fault::Malformed("tree: it has no header"))?;
+    let value = db.get(HEADER_KEY)?.ok_or(Fault::Malformed("store: the header is missing"))?;
     HeaderRow::decode(&value)
 }
 

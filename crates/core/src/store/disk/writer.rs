@@ -159,7 +159,7 @@ impl DiskWriter {
                     Message::Sync(reply, _ticket) => {
                         self.write();
                         if reply.send(self.sync()).is_err() {
-                            tracing::debug!("nobody waits for the sync any more");
+                            tracing::debug!("on-disk store sync finished after its caller left");
                         }
                     }
                     Message::Rebuild(store, _ticket) => self.rebuild(&store),
@@ -172,12 +172,12 @@ impl DiskWriter {
         if self.tree.is_some()
             && let Err(error) = self.sync()
         {
-            tracing::warn!(%error, "store copy not synced at shutdown");
+            tracing::warn!(%error, "failed to sync the on-disk store at shutdown");
         }
         self.close();
         for reply in closing {
             if reply.send(()).is_err() {
-                tracing::debug!("nobody waits for the end any more");
+                tracing::debug!("on-disk store closed after its caller left");
             }
         }
     }
@@ -264,13 +264,15 @@ impl DiskWriter {
     /// Stops using sled.
     fn suspend(&mut self, fault: &Fault) {
         if matches!(fault, Fault::Closing) {
-            tracing::info!("the store on disk is rebuilt at the next start");
+            tracing::info!(
+                "on-disk store rebuild interrupted by shutdown; it restarts at the next start"
+            );
         } else if self.shared.suspended.swap(true, Ordering::AcqRel) {
-            tracing::warn!(error = %fault, "store copy stays suspended");
+            tracing::warn!(error = %fault, "on-disk store is still suspended");
         } else {
             tracing::error!(
                 dir = %self.dir.display(), error = %fault,
-                "store copy suspended: memory and log go on without it"
+                "on-disk store suspended; the node continues from memory and the Raft log"
             );
         }
         self.pending = Pending::default();
@@ -283,7 +285,7 @@ impl DiskWriter {
             drop(tree);
             Ok(())
         }) {
-            tracing::warn!(error = %fault, "store copy not closed cleanly");
+            tracing::warn!(error = %fault, "failed to close the on-disk store cleanly");
         }
     }
 

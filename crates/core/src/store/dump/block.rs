@@ -39,12 +39,12 @@ impl BlockHead {
     /// for before anything is allocated.
     pub(super) fn decode(length: u32, rest: [u8; 5], limit: usize) -> Result<Self, &'static str> {
         let [a, b, c, d, flags] = rest;
-        let length = usize::try_from(length).map_err(|_| "block length")?;
+        let length = usize::try_from(length).map_err(|_| "invalid block length")?;
         if length > limit {
-            return Err("block length");
+            return Err("invalid block length");
         }
         if flags != RAW && flags != ZSTD {
-            return Err("block flags");
+            return Err("invalid block flags");
         }
         Ok(Self { length, crc: u32::from_le_bytes([a, b, c, d]), flags })
     }
@@ -56,13 +56,13 @@ impl BlockHead {
         zstd: &mut zstd::bulk::Decompressor<'_>,
         limit: usize,
     ) -> Result<Vec<u8>, &'static str> {
-        let length = u32::try_from(data.len()).map_err(|_| "block length")?;
+        let length = u32::try_from(data.len()).map_err(|_| "invalid block length")?;
         if self.crc != crc_of(length, self.flags, &data) {
-            return Err("block checksum");
+            return Err("block checksum mismatch");
         }
         if self.flags == RAW {
             return Ok(data);
         }
-        zstd.decompress(&data, limit).map_err(|_| "block does not decompress")
+        zstd.decompress(&data, limit).map_err(|_| "cannot decompress a block")
     }
 }

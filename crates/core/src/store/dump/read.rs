@@ -42,7 +42,7 @@ pub fn read(path: &Path) -> Result<(State, DumpInfo), DumpError> {
     let (info, end) = read?;
     let state = builder
         .finish(&info.head.store_header)
-        .map_err(|_| corrupt(path, end, "rows are not those that the header counted"))?;
+        .map_err(|_| corrupt(path, end, "the rows do not match the totals in the header"))?;
     Ok((state, info))
 }
 
@@ -138,7 +138,7 @@ impl<'a, R: Read> Reader<'a, R> {
     fn exactly(&mut self, buffer: &mut [u8]) -> Result<(), DumpError> {
         self.source.read_exact(buffer).map_err(|error| {
             if error.kind() == io::ErrorKind::UnexpectedEof {
-                self.corrupt("file ends early")
+                self.corrupt("unexpected end of file")
             } else {
                 DumpError::io(self.path, "read")(error)
             }
@@ -162,15 +162,15 @@ impl<'a, R: Read> Reader<'a, R> {
 
     fn head(&mut self) -> Result<DumpHead, DumpError> {
         if self.hashed()? != MAGIC {
-            return Err(self.corrupt("no snapshot file"));
+            return Err(self.corrupt("not a snapshot file"));
         }
         match u32::from_le_bytes(self.hashed()?) {
             VERSION => {}
             version if version > VERSION => return Err(DumpError::NewerFormat { version }),
-            _ => return Err(self.corrupt("format version")),
+            _ => return Err(self.corrupt("invalid format version")),
         }
-        let data = self.block(MAX_HEAD_BYTES)?.ok_or_else(|| self.corrupt("no header"))?;
-        DumpHead::decode(data.into()).map_err(|_| self.corrupt("header"))
+        let data = self.block(MAX_HEAD_BYTES)?.ok_or_else(|| self.corrupt("missing header"))?;
+        DumpHead::decode(data.into()).map_err(|_| self.corrupt("invalid header"))
     }
 
     /// The next block's data, `None` at their end.
@@ -203,7 +203,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
         let end = self.began;
         if !rows.partial.is_empty() {
-            return Err(self.corrupt("last row is cut"));
+            return Err(self.corrupt("the last row is truncated"));
         }
         self.trailer(rows.count)
             .map(|hash| (DumpInfo { head, rows: rows.count, bytes: self.offset, hash }, end))
@@ -216,17 +216,17 @@ impl<'a, R: Read> Reader<'a, R> {
         let crc = u32::from_le_bytes(self.array()?);
         let magic: [u8; 8] = self.array()?;
         if crc != crc32c::crc32c_append(crc32c::crc32c(&count), &hash) || magic != END_MAGIC {
-            return Err(self.corrupt("trailer"));
+            return Err(self.corrupt("invalid trailer"));
         }
         if u64::from_le_bytes(count) != rows {
-            return Err(self.corrupt("number of rows"));
+            return Err(self.corrupt("row count mismatch"));
         }
         if hash != <[u8; 16]>::from(self.hash.finalize_reset()) {
-            return Err(self.corrupt("hash of the file"));
+            return Err(self.corrupt("file hash mismatch"));
         }
         match self.source.read(&mut [0]) {
             Ok(0) => Ok(hash),
-            Ok(_) => Err(self.corrupt("more after the end")),
+            Ok(_) => Err(self.corrupt("unexpected data after the trailer")),
             Err(error) => Err(DumpError::io(self.path, "read")(error)),
         }
     }
@@ -296,10 +296,10 @@ fn row_bounds(bytes: &[u8]) -> Result<Option<(usize, usize)>, &'static str> {
         length |= usize::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
             if length > MAX_ROW_BYTES {
-                return Err("row length");
+                return Err("invalid row length");
             }
             return Ok(Some((index + 1, length)));
         }
     }
-    if bytes.len() >= 4 { Err("row length") } else { Ok(None) }
+    if bytes.len() >= 4 { Err("invalid row length") } else { Ok(None) }
 }

@@ -42,7 +42,7 @@ pub fn write(
     if result.is_err()
         && let Err(error) = discard(path)
     {
-        tracing::debug!(path = %path.display(), %error, "no unfinished snapshot to remove");
+        tracing::debug!(path = %path.display(), %error, "failed to delete an incomplete snapshot");
     }
     result
 }
@@ -54,7 +54,7 @@ pub fn write(
 pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), DumpError> {
     fs::rename(tmp, path).map_err(DumpError::io(path, "rename to"))?;
     crash::point("snapshot-named");
-    folder::sync_parent(path).map_err(DumpError::io(path, "sync directory of"))
+    folder::sync_parent(path).map_err(DumpError::io(path, "sync the directory of"))
 }
 
 struct DumpWriter<P> {
@@ -106,7 +106,10 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
         if row.len() > MAX_ROW_BYTES {
             // No reader would take it. A snapshot that fails keeps the log from being purged.
-            return Err(io::Error::other(format!("a row of {} bytes is too long", row.len())));
+            return Err(io::Error::other(format!(
+                "a row of {} bytes exceeds the maximum row size",
+                row.len()
+            )));
         }
         if self.rows.len() + encoded_len_varint(row.len() as u64) > BLOCK_BYTES {
             self.full_block()?;

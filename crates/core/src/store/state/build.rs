@@ -48,7 +48,7 @@ impl StateBuilder {
     /// name and ends with the state.
     pub(in crate::store) fn beside(path: &Path) -> Self {
         let spool = Spool::unnamed(path)
-            .inspect_err(|error| tracing::info!(%error, "history is read into memory"))
+            .inspect_err(|error| tracing::info!(%error, "cannot create a temporary history file; loading the history into memory"))
             .ok();
         Self { spool, ..Self::default() }
     }
@@ -63,7 +63,8 @@ impl StateBuilder {
         if let Some(file) = &mut self.spool
             && let Err(error) = file.stage(stub)
         {
-            tracing::warn!(%error, "the rest of the history is read into memory");
+            tracing::warn!(%error, "cannot write the temporary history file; loading the remaining history into \
+                 memory");
             self.spool = None;
         }
     }
@@ -117,7 +118,7 @@ impl StateBuilder {
     /// [`RecordError::Field`] when the rows are not those that the header counted.
     pub fn finish(mut self, header: &[u8]) -> Result<State, RecordError> {
         if let Some(Err(error)) = self.spool.map(|mut file| file.commit()) {
-            tracing::warn!(%error, "the end of the history is read into memory");
+            tracing::warn!(%error, "cannot flush the temporary history file; keeping the newest history in memory");
         }
         self.state.configs = packed(self.configs);
         let header = wire::StoreHeader::decode(header)?;

@@ -51,18 +51,18 @@ fn all_nodes_propose_the_same_cluster() {
         [neighbour(1, 2, false), neighbour(2, 9, false), neighbour(3, 0, false)];
     let text = advice(&few, &[many.clone(), none.clone()], true);
     assert!(text.contains("b:1 with 9 and c:1 with 0"), "{text}");
-    assert!(text.contains("join b:1 run `q join b:1 --give-up-data`; to keep them run `q keep`"));
+    assert!(text.contains("join b:1, run `q join b:1 --give-up-data`; to keep it, run `q keep`"));
     let text = advice(&many, &[few.clone(), none.clone()], true);
-    assert!(text.contains("to keep its data run `q keep`"), "{text}");
+    assert!(text.contains("to keep this node's data, run `q keep`"), "{text}");
     // One that serves goes before one that has more.
     let text = advice(&many, &[Neighbour { is_ready: true, ..few.clone() }, none.clone()], true);
-    assert!(text.contains("to give its data up and join b:1"), "{text}");
+    assert!(text.contains("to set this node's data aside and join b:1"), "{text}");
     // With nothing to tell them apart all find the same one still.
     let empty = neighbour(4, 0, false);
     let one = advice(&none, std::slice::from_ref(&empty), true);
     let other = advice(&empty, std::slice::from_ref(&none), true);
     assert!(
-        one.contains("to keep its data") != other.contains("to keep its data"),
+        one.contains("to keep this node's data") != other.contains("to keep this node's data"),
         "{one}\n{other}"
     );
 }
@@ -71,7 +71,7 @@ fn all_nodes_propose_the_same_cluster() {
 fn a_cluster_that_serves_only_says_so() {
     let mine = Neighbour { members: 3, ..neighbour(1, 5, true) };
     let text = advice(&mine, &[neighbour(2, 900, false)], false);
-    assert!(text.contains("belong to other clusters: b:1") && text.contains("join a:1"), "{text}");
+    assert!(text.contains("belong to other clusters (b:1)") && text.contains("join a:1"), "{text}");
     let lost = Neighbour { is_ready: false, ..mine };
     let text = advice(&lost, &[neighbour(2, 0, true)], false);
     assert!(text.contains("`q join b:1 --give-up-data`"), "{text}");

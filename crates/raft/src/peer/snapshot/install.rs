@@ -72,7 +72,7 @@ impl Inner {
             }
         })?;
         let installed = self.raft.install_full_snapshot(vote, RaftSnapshot { meta, snapshot });
-        let stopped = |error| Status::unavailable(format!("raft stopped: {error}"));
+        let stopped = |error| Status::unavailable(format!("Raft stopped: {error}"));
         Ok(installed.await.map_err(stopped)?.vote)
     }
 }

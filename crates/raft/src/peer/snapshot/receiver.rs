@@ -94,7 +94,7 @@ fn is_disk_full(error: &io::Error) -> bool {
 }
 
 pub(super) fn refused(error: &io::Error) -> Status {
-    let text = format!("the snapshot cannot be kept: {error}");
+    let text = format!("cannot store the snapshot: {error}");
     if is_disk_full(error) { Status::resource_exhausted(text) } else { Status::internal(text) }
 }
 
@@ -161,7 +161,8 @@ impl Receiver {
     pub(super) fn take(&self, message: &SentPart) -> Result<Next, Status> {
         // A part that its sender has given up may still be on its way to the disk.
         let slot = self.slot.try_lock();
-        let mut slot = slot.ok_or_else(|| Status::unavailable("a part is being written"))?;
+        let mut slot =
+            slot.ok_or_else(|| Status::unavailable("another snapshot chunk is being written"))?;
         slot.touched = Instant::now();
         if let Arrived::Whole(whole) = &slot.arrived {
             if whole.position == message.meta.last_log_id && whole.vote == message.vote {
@@ -181,7 +182,7 @@ impl Receiver {
         let term = message.vote.leader_id.term;
         if term < partial.term {
             slot.arrived = Arrived::Partial(partial);
-            return Err(Status::unavailable("a later leader sends a snapshot"));
+            return Err(Status::unavailable("a leader of a later term is sending a snapshot"));
         }
         partial.term = term;
         if let Some(offset) = message.offset.filter(|_| !message.bytes.is_empty()) {
@@ -233,9 +234,9 @@ impl Receiver {
         }
         match discard(&self.path) {
             Ok(()) => {
-                tracing::info!("removed the beginning of a snapshot that nobody went on with")
+                tracing::info!("deleted an abandoned partial snapshot")
             }
-            Err(error) => tracing::warn!(%error, "the beginning of a snapshot was not removed"),
+            Err(error) => tracing::warn!(%error, "failed to delete an abandoned partial snapshot"),
         }
     }
 }
@@ -258,7 +259,7 @@ impl TryFrom<wire::SnapshotPut> for SentPart {
 
     fn try_from(put: wire::SnapshotPut) -> Result<Self, Garbled> {
         let wire::SnapshotPut { head, offset, bytes } = put;
-        let head = head.ok_or(Garbled("head"))?;
+        let head = head.ok_or(Garbled("snapshot header"))?;
         let (vote, meta) = (vote_in(head.vote)?, meta_in(&head)?);
         Ok(Self { vote, meta, size_bytes: head.size_bytes, offset, bytes })
     }

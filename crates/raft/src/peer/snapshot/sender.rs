@@ -77,13 +77,17 @@ impl<'a> Sender<'a> {
         let (mut transfer_time, mut has_discarded) = (Duration::ZERO, false);
         loop {
             if self.hold.is_outrun() {
-                return Err(Status::aborted("the log has left this snapshot behind"));
+                return Err(Status::aborted(
+                    "the snapshot is outdated: the log was purged past it",
+                ));
             }
             let (message, expected) = self.next().await?;
             let (before, is_question) = (self.held.bytes, !self.is_sure);
             let (sent, asked) = (message.bytes.len(), Instant::now());
             let told = timeout(PART_LIMIT, put(message)).await;
-            let told = told.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+            let told = told.unwrap_or_else(|_| {
+                Err(Status::deadline_exceeded("timed out sending a snapshot chunk"))
+            });
             let why = match told {
                 Ok(wire::SnapshotHeld { vote: Some(vote), .. }) => return Ok(vote_in(Some(vote))?),
                 Ok(told) => {
@@ -97,11 +101,13 @@ impl<'a> Sender<'a> {
                     if is_question || self.held.bytes > before {
                         continue;
                     }
-                    Status::deadline_exceeded("the snapshot was not installed in time")
+                    Status::deadline_exceeded(
+                        "timed out waiting for the peer to install the snapshot",
+                    )
                 }
                 Err(status) if is_final(status.code()) => return Err(status),
                 Err(status) => {
-                    tracing::debug!(%status, held = self.held.bytes, "a part of a snapshot is lost");
+                    tracing::debug!(%status, held = self.held.bytes, "failed to send a snapshot chunk");
                     self.is_sure = false;
                     if status.code() == Code::ResourceExhausted {
                         let wasted = std::mem::take(&mut transfer_time);
@@ -145,7 +151,7 @@ impl<'a> Sender<'a> {
             own == told
         };
         if !self.is_sure && is_same && told.bytes > 0 {
-            tracing::info!(offset = told.bytes, "the transfer of a snapshot goes on");
+            tracing::info!(offset = told.bytes, "resuming the snapshot transfer");
         }
         (self.held, self.is_sure) = (if is_same { told } else { Prefix::default() }, true);
         Ok(())

@@ -46,7 +46,7 @@ pub(super) async fn send(
         reply = &mut answer => reply?,
         read = reading => {
             read?;
-            let late = |_| Status::deadline_exceeded("the snapshot was not installed in time");
+            let late = |_| Status::deadline_exceeded("timed out waiting for the peer to install the snapshot");
             timeout(PATIENCE, answer).await.map_err(late)??
         }
     };
@@ -68,7 +68,7 @@ async fn read_file(
             Ok(Ok(())) => hold.moved(),
             // The peer refused or went away; the call itself says why.
             Ok(Err(_)) => return Ok(()),
-            Err(_) => return Err(Status::deadline_exceeded("the peer takes nothing")),
+            Err(_) => return Err(Status::deadline_exceeded("timed out sending a snapshot chunk")),
         }
         let file = Arc::clone(&file);
         let chunk = host.blocking(move || read_part(&file, offset, CHUNK_BYTES)).await??;
@@ -88,7 +88,11 @@ pub(in crate::peer) async fn receive(
 ) -> Result<(Vote, RaftSnapshot), Status> {
     let head = match next(&mut parts).await? {
         Some(wire::snapshot_part::Part::Head(head)) => head,
-        _ => return Err(Status::invalid_argument("a snapshot begins with its head")),
+        _ => {
+            return Err(Status::invalid_argument(
+                "the snapshot stream does not start with a header",
+            ));
+        }
     };
     let (vote, meta) = (vote_in(head.vote)?, meta_in(&head)?);
     let failed = |error: io::Error| Status::internal(error.to_string());
@@ -96,13 +100,13 @@ pub(in crate::peer) async fn receive(
     let mut incoming = Incoming::create(dir).map_err(failed)?;
     while let Some(part) = next(&mut parts).await? {
         let wire::snapshot_part::Part::Chunk(chunk) = part else {
-            return Err(Status::invalid_argument("a second head"));
+            return Err(Status::invalid_argument("duplicate header in the snapshot stream"));
         };
         let written = host.blocking(move || incoming.write(&chunk)).await;
         incoming = written.flatten().map_err(failed)?;
     }
     if incoming.size_bytes() != head.size_bytes {
-        return Err(Status::data_loss("the snapshot ended early"));
+        return Err(Status::data_loss("the snapshot size does not match its header"));
     }
     let finished = host.blocking(move || incoming.finish(position)).await;
     Ok((vote, RaftSnapshot { meta, snapshot: finished.flatten().map_err(failed)? }))
@@ -114,6 +118,6 @@ async fn next(
     match timeout(CHUNK_DEADLINE, parts.next()).await {
         Ok(Some(part)) => Ok(part?.part),
         Ok(None) => Ok(None),
-        Err(_) => Err(Status::deadline_exceeded("no chunk came in time")),
+        Err(_) => Err(Status::deadline_exceeded("timed out waiting for a snapshot chunk")),
     }
 }

@@ -80,7 +80,8 @@ impl PartHead {
 impl Part {
     pub(in crate::store) fn encode(&self) -> io::Result<Bytes> {
         let length = u32::try_from(self.row.len()).ok().filter(|length| *length <= MAX_ROW_BYTES);
-        let length = length.ok_or_else(|| io::Error::other("a history record is too long"))?;
+        let length =
+            length.ok_or_else(|| io::Error::other("history entry exceeds the maximum row size"))?;
         let numbers =
             [&length.to_be_bytes()[..], &self.index.to_be_bytes(), &self.id.to_be_bytes()];
         let covered = numbers.concat();

@@ -67,7 +67,7 @@ fn survives_kill() {
             }
             Loaded::Empty => assert_eq!(last, 0),
             // So slow a machine that every child was killed before it had opened anything.
-            Loaded::Unusable { why, .. } if why.contains("never ended") => {
+            Loaded::Unusable { why, .. } if why.contains("did not complete") => {
                 Disk::set_aside(&dir).unwrap();
                 last = 0;
             }

@@ -100,7 +100,7 @@ async fn a_damaged_record_is_told_and_harms_no_other() {
     check(&state);
     let told = dump::write(&state, 1, &home.path().join("a.snap"), |_| Ok(())).unwrap_err();
     let why = std::error::Error::source(&told).unwrap().to_string();
-    assert!(why.contains("history record 3 is damaged"), "{why}");
+    assert!(why.contains("history entry 3 is corrupt"), "{why}");
 
     disk.rebuild(&feed.store).await;
     disk.sync().await.unwrap();

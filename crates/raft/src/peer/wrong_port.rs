@@ -1,0 +1,56 @@
+//! Detects that a peer address is really an HTTP or client gRPC port.
+//!
+//! The client gRPC port is not detected when it has TLS enabled and the nodes share a secret. It
+//! then fails the handshake in the same way as a peer that requires a node certificate.
+
+use std::io;
+
+use rustls::{AlertDescription, Error};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tonic::{Code, Status};
+
+/// The message of the status that [`status`] returns. It is never sent to another node.
+const MESSAGE: &str = "not a peer port";
+
+/// The remedy that every report of a wrong port includes.
+pub(crate) const REMEDY: &str =
+    "use the node's peer port (default 7848), not its HTTP or client gRPC port";
+
+/// Returns the status of a call to a wrong port. Its code is not `Unimplemented`, which callers
+/// treat as a response from an older release.
+pub(crate) fn status() -> Status {
+    Status::unavailable(MESSAGE)
+}
+
+/// Returns whether a call failed because its address is not a peer port.
+pub(crate) fn is_cause_of(status: &Status) -> bool {
+    status.code() == Code::Unavailable && status.message() == MESSAGE
+}
+
+/// Returns whether a TLS handshake failed because the server replied in plaintext, or does not
+/// offer HTTP/2. A secret or certificate mismatch causes neither.
+pub(super) fn failed_handshake(error: &io::Error) -> bool {
+    matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()),
+        Some(
+            Error::InvalidMessage(_)
+                | Error::AlertReceived(AlertDescription::NoApplicationProtocol)
+        )
+    )
+}
+
+/// Returns whether an HTTP/1 server listens at `address`. The caller sets the timeout.
+///
+/// An HTTP port closes a plaintext HTTP/2 connection without a response, and so does a peer that
+/// requires the cluster secret. Only an HTTP/1 request tells them apart.
+pub(crate) async fn serves_http(address: &str) -> bool {
+    let probe = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(b"HEAD / HTTP/1.0\r\n\r\n").await?;
+        let mut prefix = [0; 5];
+        stream.read_exact(&mut prefix).await?;
+        io::Result::Ok(&prefix == b"HTTP/")
+    };
+    probe.await.unwrap_or(false)
+}

@@ -1,9 +1,10 @@
-//! Who may do what. Dialects find out who asks ([`Access::caller`]), and ask that [`Caller`] for each key that
-//! they have read from a request; operations take what it gives ([`Allowed`]), so that nobody goes round it.
-//! What is judged is the key that is read or written, never a text of the request.
+//! Authentication and authorization. A protocol handler authenticates a request
+//! ([`Access::caller`]) and asks the resulting [`Caller`] to authorize each key that it has parsed.
+//! Operations accept only the result ([`Allowed`]), so the check cannot be bypassed. The check
+//! applies to the key that is read or written, never to the raw request.
 //!
-//! Users, roles and tokens are cells. What was made of them is thrown away when one was written: a request
-//! that comes after an apply is judged by it.
+//! Users, roles and tokens are replicated KV entries. Any write to them invalidates the session
+//! cache, so a request that arrives after a change is applied is authorized against that change.
 
 mod caller;
 mod credential;
@@ -60,69 +61,70 @@ use self::uses::Uses;
 use crate::audit::Audit;
 use crate::clock;
 
-/// What the reference says to whoever is not known.
+/// Nacos's error text for an unknown user or a wrong password.
 const NOBODY: &str = "User not found! Please check user exist or password is right!";
-/// A token that says that there is none to be had.
+/// The placeholder token that is issued while authentication is off.
 pub(crate) const NO_TOKEN: &str = "AUTH_DISABLED";
-/// Whose rights those have who do not say who they are.
+/// The role whose permissions apply to requests without credentials.
 pub(crate) const ANONYMOUS: &str = "anonymous";
-/// Whose rights questions over DNS have.
+/// The role whose permissions apply to DNS queries.
 pub(crate) const DNS: &str = "dns";
-/// Longer ones are no tokens.
+/// Maximum length of a token in bytes.
 const LONGEST_TOKEN: usize = 16 * 1024;
 
-/// How a node knows what nobody agrees upon.
+/// Node-local auth settings. They are not replicated.
 pub(crate) struct AccessSettings {
-    /// Whether clients beyond this machine reach it.
+    /// Whether the node accepts clients on a non-loopback address.
     pub(crate) is_reachable: bool,
-    /// Whether a new cluster serves nobody before it is chosen how callers are judged.
+    /// Whether a new cluster rejects requests until its auth mode is set.
     pub(crate) waits: bool,
-    /// Whether its data directory was made by a release that knows who may do what.
+    /// Whether the data directory was created by a release that supports access control.
     pub(crate) is_made_lately: bool,
-    /// What the cluster's nodes share, and nobody else has; or this node's own. The first signs.
+    /// The cluster secrets, or the node's own secret if none is configured. The first signs tokens.
     pub(crate) secrets: Vec<String>,
     pub(crate) is_secret_shared: bool,
-    /// Whoever can read the data directory has it.
+    /// The key that grants operator access to any process that can read the data directory.
     pub(crate) operator_key: String,
     pub(crate) token_ttl: Duration,
-    /// Tokens that a Nacos cluster has signed with it count, too.
+    /// The signing key of a Nacos cluster whose tokens are also accepted.
     pub(crate) token_key: Option<TokenKey>,
     /// CA certificates and client secrets for OIDC providers.
     pub(crate) issuer_files: Arc<IssuerFiles>,
-    /// How often they are asked about those who have logged in there.
+    /// Interval between revalidations of OIDC logins.
     pub(crate) issuer_ask_every: Duration,
-    /// Where users are looked up who have no password here.
+    /// The LDAP server that authenticates names without a local user.
     pub(crate) directory: Option<DirectorySettings>,
-    /// Counts issuers that did not answer.
+    /// Counts failed fetches of OIDC signing keys.
     pub(crate) issuer_failures: Counter,
-    /// Counts passwords that were checked.
+    /// Counts password hash verifications.
     pub(crate) password_checks: Counter,
 }
 
-/// How requests are judged at this moment.
+/// The effective auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stance {
-    /// Everybody may do anything.
+    /// All requests are allowed.
     Open,
-    /// Nobody has chosen yet: clients come back.
+    /// The mode is not set yet. Clients are told to retry.
     Starting,
-    /// The same as `Open`, and refusals to come are noted.
+    /// All requests are allowed, and those that `Enforcing` would deny are recorded.
     Observing,
     Enforcing,
 }
 
-/// The state, and what [`SessionCache::at`] is of all that is made of it. The number is read first: what was made of
-/// a newer state is made again.
+/// A state snapshot, and the [`SessionCache::at`] value for sessions derived from it. The counter
+/// is read before the state, so a session derived from a newer state is merely computed again.
 struct View {
     at: u64,
     state: State,
 }
 
-/// See the module.
+/// The node's authenticator and its caches.
 pub(crate) struct Access {
     node: Node,
     settings: AccessSettings,
-    /// The stance, and of which number of changes.
+    /// The cached [`Stance`] in the low two bits, and above them the change count that it is valid
+    /// for.
     held: AtomicU64,
     known: RwLock<SessionCache>,
     passwords: Passwords,
@@ -133,7 +135,7 @@ pub(crate) struct Access {
     pub(crate) refusals: Arc<Refusals>,
 }
 
-/// Who somebody was is nobody any more.
+/// The caller's credential is no longer valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Gone;
 
@@ -159,7 +161,7 @@ impl Access {
         }
     }
 
-    /// How requests are judged now. One look at a number, unless something has changed.
+    /// Returns the effective auth mode. It is cached until the access records change.
     pub(crate) fn stance(&self) -> Stance {
         let changes = self.node.store().access_changes();
         let held = self.held.load(Ordering::Relaxed);
@@ -168,7 +170,8 @@ impl Access {
             held & 3
         } else {
             let stance = self.look();
-            // It ends with entries of any kind for a node that joins a cluster of an earlier release.
+            // Not cached: on a node that joins a cluster of an older release, any log entry can end
+            // this state.
             if stance == Stance::Starting {
                 return stance;
             }
@@ -194,14 +197,15 @@ impl Access {
             _ if !waits => Stance::Open,
             Some(Chosen { mode: None }) => Stance::Starting,
             None if is_new => Stance::Starting,
-            // Of a later release: who may read it knows more.
+            // A newer release wrote a mode that this one cannot parse, so fail closed.
             None if is_there => Stance::Starting,
-            // Data of a release that knew no rights.
+            // The data comes from a release without access control.
             None => Stance::Open,
         }
     }
 
-    /// Who asks, if that can be said without checking a password or asking an issuer.
+    /// Authenticates a request from cached data. Returns `None` if that requires a password check
+    /// or a request to an identity provider.
     pub(crate) fn caller_now(&self, given: &Credentials<'_>, origin: Origin<'_>) -> Option<Caller> {
         let judgement = match given {
             Credentials::None => Ok(self.reserved(ANONYMOUS)),
@@ -217,7 +221,7 @@ impl Access {
         Some(self.judged(judgement, origin))
     }
 
-    /// Who asks.
+    /// Authenticates a request.
     ///
     /// # Errors
     /// [`Busy`].
@@ -233,28 +237,28 @@ impl Access {
             Credentials::Token(token) => self.learn_keys(token).await,
             Credentials::None => Ok(()),
         };
-        // Nobody is refused before rights count.
+        // Observe mode must not reject requests.
         if self.stance() != Stance::Observing {
             asked?;
         }
-        // What was found out is remembered, unless the user has changed meanwhile.
+        // The result is now cached, unless the user has changed in the meantime.
         let caller = self.caller_now(given, origin);
         Ok(caller.unwrap_or_else(|| self.judged(Err(NOBODY), origin)))
     }
 
-    /// Who asks over DNS.
+    /// Returns the caller for a DNS query.
     pub(crate) fn caller_of_dns(&self, address: IpAddr) -> Caller {
         let origin = Origin { address, client: DNS, is_here: false };
         self.judged(Ok(self.reserved(DNS)), origin)
     }
 
-    /// Whether a request was signed with the cluster's secret and comes for the first time.
+    /// Returns whether a request is signed with a cluster secret and is not a replay.
     pub(crate) fn is_signed(&self, request: &signature::SignedRequest<'_>, given: &str) -> bool {
         let mut secrets = self.settings.secrets.iter();
         secrets.any(|secret| self.signed.is_right(secret.as_bytes(), request, given))
     }
 
-    /// Who has signed a request with the cluster's secret, if that is right.
+    /// Authenticates a request that is signed with a cluster secret.
     pub(crate) fn caller_of_nodes(
         &self,
         request: &signature::SignedRequest<'_>,
@@ -285,7 +289,7 @@ impl Access {
         Caller::new(session, origin, Arc::clone(&self.refusals), is_enforced)
     }
 
-    /// Whether a token is the key in the data directory.
+    /// Returns whether a token is the operator key from the data directory.
     #[inline]
     pub(crate) fn is_operator(&self, token: &str) -> bool {
         let key = &self.settings.operator_key;
@@ -294,7 +298,8 @@ impl Access {
             && bool::from(token.as_bytes().ct_eq(key.as_bytes()))
     }
 
-    /// Rights of a reserved name: those of the role that is called so.
+    /// Returns the session of a reserved name, which has the permissions of the role with that
+    /// name.
     fn reserved(&self, name: &'static str) -> Arc<Session> {
         self.remembered((name, false), |view| {
             Ok(nobody(rights_of(&view.state, [name]), name, NOBODY))
@@ -302,7 +307,8 @@ impl Access {
         .unwrap_or_else(|_| Arc::new(nobody(Rights::default(), name, NOBODY)))
     }
 
-    /// What a text stands for, made once for each change of the rights.
+    /// Returns the cached session for a key, or creates it with `make`. The flag tells whether the
+    /// key is a client's token. The cache is valid until the access records change.
     fn remembered(
         &self,
         text: (&str, bool),
@@ -366,13 +372,14 @@ impl Access {
                 })
             }
         };
-        // What was remembered of it may have ended since.
+        // A cached session may have expired.
         let now = clock::unix_ms() / 1000;
         let session = judgement.ok().filter(|session| session.until >= now).ok_or(Gone)?;
         Ok(self.judged(Ok(session), origin))
     }
 
-    /// A caller as the rights are now; `None`: it has to say anew who it is.
+    /// Reauthorizes a caller with the current permissions. Returns `None` if the caller must
+    /// authenticate again.
     pub(crate) fn current(&self, caller: &Caller) -> Option<Caller> {
         match caller.judged_as() {
             Some((_, origin)) => self.renewed(caller, origin).ok(),
@@ -380,13 +387,13 @@ impl Access {
         }
     }
 
-    /// Whether a caller may still read a key.
+    /// Returns whether a caller may still read a key.
     pub(crate) fn still_sees(&self, caller: &Caller, key: &impl Resource) -> bool {
         let Some((_, origin)) = caller.judged_as() else { return true };
         self.renewed(caller, origin).is_ok_and(|caller| caller.sees(key))
     }
 
-    /// What a user may do, with some of its roles or all.
+    /// Creates a session for a user, limited to the roles in `only` if that is set.
     fn session(
         &self,
         view: &View,
@@ -408,7 +415,7 @@ impl Access {
         Ok(Session { user, credential, rights, until, is_whole, fault: "", used })
     }
 
-    /// Shared by all who are the same user.
+    /// Returns a user's permissions, which all sessions of that user share.
     fn rights_of_user(&self, view: &View, name: &str, user: &User) -> Arc<Rights> {
         let (at, state) = (view.at, &view.state);
         let known = self.known.read();
@@ -427,30 +434,31 @@ impl Access {
         rights
     }
 
-    /// Whether all nodes take the tokens of each.
+    /// Returns whether a token issued by one node is valid on every node.
     pub(crate) fn has_common_tokens(&self) -> bool {
         self.settings.is_secret_shared || self.node.members().len() <= 1
     }
 
-    /// A number that grows when rights change, here or in the directory.
+    /// Returns a counter that grows whenever local or LDAP permissions change.
     #[inline]
     pub(crate) fn changes(&self) -> u64 {
         let of_directory = self.directory.as_ref().map_or(0, Directory::changes);
         self.node.store().access_changes() + of_directory
     }
 
-    /// When credentials were used last at this node, by their ids, in seconds since 1970.
+    /// Returns the time of each credential's last use on this node, in Unix seconds, by credential
+    /// ID.
     pub(crate) fn uses(&self) -> HashMap<Box<str>, u64> {
         self.uses.list()
     }
 
-    /// Whether clients beyond this machine reach this node.
+    /// Returns whether the node accepts clients on a non-loopback address.
     pub(crate) const fn is_reachable(&self) -> bool {
         self.settings.is_reachable
     }
 }
 
-/// Whoever can read the data directory of a node may do anything there.
+/// Returns the session for the operator key, which has all permissions.
 fn operator() -> Session {
     let rights = Arc::new(Rights::all());
     let (user, credential, used) = ("operator".into(), "".into(), AtomicU64::default());

@@ -1,4 +1,4 @@
-//! Who asks, as far as it is known, and what that one may do.
+//! The caller of a request, and the authorization checks on it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,12 +12,12 @@ use super::proof::{Allowed, Doing, Resource};
 use super::refusals::Refusals;
 use super::rules::{Action, Area, Place, Rights};
 
-/// Groups that are noted of one list.
+/// Maximum number of groups for which one list request records a denial.
 const NOTED_GROUPS: usize = 100;
-/// Longest name of who writes, in UTF-16 units.
+/// Maximum length of an author's name, in UTF-16 code units.
 pub(crate) const LONGEST_WRITER: usize = 128;
 
-/// As much of a text as there is room for, in UTF-16 units.
+/// Truncates a string to at most `room` UTF-16 code units.
 pub(super) fn shortened(text: &str, mut room: usize) -> String {
     let fits = |letter: &char| {
         let left = room.checked_sub(letter.len_utf16());
@@ -27,22 +27,22 @@ pub(super) fn shortened(text: &str, mut room: usize) -> String {
     text.chars().take_while(fits).collect()
 }
 
-/// Who a credential stands for, and what that one may do at this revision of the rights.
+/// The identity and permissions of a credential at one version of the access records.
 #[derive(Debug)]
 pub(crate) struct Session {
-    /// Empty: nobody in particular.
+    /// Empty for an unauthenticated caller.
     pub(super) user: Box<str>,
-    /// What it came from: a credential of the user or an API token, or for nobody the reserved name. Empty:
-    /// it counts as long as this process runs.
+    /// The ID of the password or API token, or the reserved name for an unauthenticated caller. If
+    /// it is empty, the session is valid for the life of the process.
     pub(super) credential: Box<str>,
     pub(super) rights: Arc<Rights>,
-    /// Until when the credential counts, in seconds since 1970.
+    /// Expiry of the credential, in Unix seconds.
     pub(super) until: u64,
-    /// Whether it has all rights of the user: some tokens have a part.
+    /// Whether the session has all of the user's permissions. Some tokens have a subset.
     pub(super) is_whole: bool,
-    /// Why nobody in particular is known.
+    /// The reason authentication failed, if `user` is empty.
     pub(super) fault: &'static str,
-    /// When it was used last, in seconds since 1970.
+    /// Time of the last use, in Unix seconds.
     pub(super) used: AtomicU64,
 }
 
@@ -56,33 +56,33 @@ impl Session {
     }
 }
 
-/// Where a request comes from.
+/// The source of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Origin<'a> {
     pub(crate) address: IpAddr,
-    /// What the client calls itself.
+    /// The client's self-reported name.
     pub(crate) client: &'a str,
-    /// A request of this machine itself. Asked only of who shows the operator's key.
+    /// Whether the request comes directly from this host. Evaluated only for the operator key.
     pub(crate) is_here: bool,
 }
 
-/// What a request needs, before a parameter of it is read.
+/// The access that a route requires. It is checked before any parameter is parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Probes, signs of life, and answers that are the same for everybody.
+    /// None: probes, keepalives, and responses that are the same for every caller.
     Open,
-    /// What is about whoever asks.
+    /// Any authenticated user, for requests about the caller's own account.
     Known(Action),
-    /// A list of keys: each row counts for itself.
+    /// Read access to some key. Each row of the list is then authorized separately.
     Rows,
-    /// One key, or each of several.
+    /// The action on some key. Each requested key is then authorized separately.
     Keys(Action),
-    /// An area.
+    /// The action in a cluster area.
     Area(Area, Action),
 }
 
 impl Need {
-    /// Whether anything is changed.
+    /// Returns whether the route modifies state.
     pub(crate) const fn changes(self) -> bool {
         match self {
             Self::Open | Self::Rows => false,
@@ -93,12 +93,12 @@ impl Need {
     }
 }
 
-/// Why a caller may not, in the reference's words.
+/// An authentication or authorization failure, displayed with Nacos's error text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Denied(&'static str);
 
 impl Denied {
-    /// Who asks is known, and may not.
+    /// The caller is authenticated but lacks the permission.
     const FORBIDDEN: Self = Self("");
 }
 
@@ -111,7 +111,7 @@ impl fmt::Display for Denied {
     }
 }
 
-/// Who asks. Where rights do not count there is nobody to judge.
+/// The caller of a request. While access control is off it has no identity, and all checks pass.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Caller {
     judged: Option<Arc<Judged>>,
@@ -124,14 +124,14 @@ struct Judged {
     address: IpAddr,
     client: Box<str>,
     refusals: Arc<Refusals>,
-    /// Else refusals are noted alone.
+    /// If false (observe mode), denials are only recorded.
     is_enforced: bool,
-    /// What was noted of lists and of what is open: groups with actions.
+    /// The group and action pairs for which a denial has already been recorded.
     groups: Mutex<BTreeSet<String>>,
 }
 
 impl Judged {
-    /// What follows when something may not be done.
+    /// Records a denial, and returns an error if access control is enforced.
     fn refuse(&self, resource: &str, action: Action) -> Result<(), Denied> {
         let Session { user, fault, .. } = &*self.session;
         let reason = if user.is_empty() { fault } else { "authorization failed!" };
@@ -149,15 +149,16 @@ impl Judged {
         }
     }
 
-    /// Whether a list has a row that the caller may not read: until rights count, when that is noted. Who may read
-    /// nothing at all was noted when it asked.
+    /// Returns whether a list includes a row that the caller may not read. Only observe mode does,
+    /// and it records the denial. A caller with no read permission at all was recorded on
+    /// admission.
     fn shows(&self, place: Place<'_>) -> bool {
         !self.is_enforced
             && (!self.session.rights.may_some(Action::Read)
                 || self.refuse_group(place, Action::Read).is_ok())
     }
 
-    /// The same as [`Self::refuse_key`] for one of many, which are noted once for each group.
+    /// Like [`Self::refuse_key`], but records only one denial per group.
     fn refuse_group(&self, place: Place<'_>, action: Action) -> Result<(), Denied> {
         let group = format!("{}:{} {}", place.namespace, place.group, action.letter());
         let mut groups = self.groups.lock();
@@ -184,12 +185,12 @@ impl Caller {
         Self { judged: Some(Arc::new(judged)), is_proven: false }
     }
 
-    /// Somebody whose rights do not count.
+    /// Returns a caller that passes all checks.
     pub(crate) fn anybody() -> Self {
         Self::default()
     }
 
-    /// Lets the caller in to what needs this, or not. Single keys are judged by [`Caller::may`].
+    /// Checks the access that a route requires. [`Caller::may`] authorizes individual keys.
     ///
     /// # Errors
     /// [`Denied`].
@@ -209,26 +210,26 @@ impl Caller {
         } else if judged.is_enforced || !matches!(need, Need::Keys(_)) {
             judged.refuse(resource, action)?;
         }
-        // Else the key itself will be noted, and one request is one refusal.
+        // In observe mode the key check records the denial, so that a request is counted only once.
         Ok(self)
     }
 
-    /// Whether rights say that the caller may: it need not be on this machine then.
+    /// Returns whether a permission admitted the caller, who then need not be on this host.
     pub(crate) const fn is_proven(&self) -> bool {
         self.is_proven
     }
 
-    /// Whether rights count for this caller.
+    /// Returns whether access control is enforced for this caller.
     pub(crate) fn is_judged(&self) -> bool {
         self.judged.as_ref().is_some_and(|judged| judged.is_enforced)
     }
 
-    /// Whether rights count, and nobody has said who this is.
+    /// Returns whether access control is enforced and the caller is unauthenticated.
     pub(crate) fn is_unknown(&self) -> bool {
         self.is_judged() && self.user().is_none()
     }
 
-    /// Proof that the caller may do this to a key.
+    /// Authorizes an action on a key.
     ///
     /// # Errors
     /// [`Denied`].
@@ -237,10 +238,10 @@ impl Caller {
         Ok(Allowed::new(key))
     }
 
-    /// The same of several keys.
+    /// Authorizes an action on all of `keys`.
     ///
     /// # Errors
-    /// [`Denied`], for one of them.
+    /// [`Denied`] if any key is denied.
     pub(crate) fn may_each<A: Doing, K: Resource>(
         &self,
         keys: Vec<K>,
@@ -249,10 +250,10 @@ impl Caller {
         Ok(Allowed::new(keys))
     }
 
-    /// Proof for those of several keys that the caller may read. The others are passed over.
+    /// Authorizes reading `keys`, and drops those that the caller may not read.
     ///
     /// # Errors
-    /// [`Denied`]: it may read none of them.
+    /// [`Denied`] if every key is denied.
     pub(crate) fn may_some<K>(
         &self,
         mut keys: Vec<K>,
@@ -266,7 +267,8 @@ impl Caller {
                 if judged.session.rights.may(action, place) {
                     return true;
                 }
-                // A client has thousands of keys in few groups.
+                // A client can have thousands of keys in a few groups, so record one denial per run
+                // of a group.
                 let group = format!("{}:{}", place.namespace, place.group);
                 let refused = if noted.as_ref() == Some(&group) {
                     judged.outcome()
@@ -299,7 +301,7 @@ impl Caller {
         Some(&judged.session.rights)
     }
 
-    /// Whether the caller may read a key: else lists leave it out.
+    /// Returns whether a list may show a key to the caller.
     pub(crate) fn sees(&self, key: &impl Resource) -> bool {
         self.judged.as_ref().is_none_or(|judged| {
             let place = key.place();
@@ -311,7 +313,8 @@ impl Caller {
         })
     }
 
-    /// Whether the caller may go on to do this to a key, which is one of many. It is noted when not.
+    /// Returns whether an action is still allowed on one of many keys. Records one denial per
+    /// group.
     pub(crate) fn keeps<A: Doing>(&self, key: &impl Resource) -> bool {
         let Some(judged) = &self.judged else { return true };
         let place = key.place();
@@ -319,27 +322,27 @@ impl Caller {
         judged.session.rights.may(action, place) || judged.refuse_group(place, action).is_ok()
     }
 
-    /// Whether the caller was judged when rights did not count at all.
+    /// Returns whether the caller was created while access control was off.
     pub(crate) const fn is_anybody(&self) -> bool {
         self.judged.is_none()
     }
 
-    /// Until when what proves who it is counts, in seconds since 1970.
+    /// Returns the expiry of the caller's credential, in Unix seconds.
     pub(crate) fn until(&self) -> u64 {
         self.judged.as_ref().map_or(u64::MAX, |judged| judged.session.until)
     }
 
-    /// Whether the caller may do this in an area. Nothing is noted when not.
+    /// Returns whether an action is allowed in a cluster area. Records no denial.
     pub(crate) fn may_in(&self, area: Area, action: Action) -> bool {
         self.rights().is_none_or(|rights| rights.may_in(area, action))
     }
 
-    /// Whether the caller may do this to some key of a namespace. Nothing is noted when not.
+    /// Returns whether an action is allowed on some key of a namespace. Records no denial.
     pub(crate) fn may_some_in(&self, namespace: &str, action: Action) -> bool {
         self.rights().is_none_or(|rights| rights.may_some_in(action, namespace))
     }
 
-    /// Whether the caller may do this to a key. Nothing is noted when not.
+    /// Returns whether an action is allowed on a key. Records no denial.
     pub(crate) fn can(&self, key: &impl Resource, action: Action) -> bool {
         let place = key.place();
         self.rights().is_none_or(|rights| rights.may(place.needed(action), place))
@@ -350,20 +353,20 @@ impl Caller {
         self.rights().is_none_or(|rights| rights.may_ignoring_case(Action::Read, key.place()))
     }
 
-    /// Whether the caller may write a key. Nothing is noted when not.
+    /// Returns whether the caller may write a key. Records no denial.
     pub(crate) fn may_write(&self, key: &impl Resource) -> bool {
         self.can(key, Action::Write)
     }
 
-    /// Whether the caller has any right in a namespace.
+    /// Returns whether the caller has any permission in a namespace.
     pub(crate) fn knows(&self, namespace: &str) -> bool {
         self.rights().is_none_or(|rights| rights.knows(namespace))
     }
 
-    /// Lets the caller see how much there is in a namespace, or not.
+    /// Authorizes reading a namespace's usage.
     ///
     /// # Errors
-    /// [`Denied`]: it has no right there.
+    /// [`Denied`]: the caller has no permission in the namespace.
     pub(crate) fn may_know(&self, namespace: &str) -> Result<(), Denied> {
         match &self.judged {
             Some(judged) if !judged.session.rights.knows(namespace) => {
@@ -373,7 +376,7 @@ impl Caller {
         }
     }
 
-    /// Lets the caller say how others work in a namespace, or not.
+    /// Authorizes administering a namespace.
     ///
     /// # Errors
     /// [`Denied`].
@@ -386,8 +389,8 @@ impl Caller {
         }
     }
 
-    /// Lets the caller change what is a user's own, or not: its own, with all its rights, or as an
-    /// administrator. Where rights do not count yet, a user who is known is one already.
+    /// Authorizes a change to a user's account. It requires an administrator, or that user with
+    /// unrestricted credentials. Observe mode also applies this rule to authenticated callers.
     ///
     /// # Errors
     /// [`Denied`].
@@ -402,33 +405,34 @@ impl Caller {
         }
     }
 
-    /// The name under which the caller writes: what it says of itself counts where rights do not.
+    /// Returns the author name for a write. The self-reported name `said` is used only for an
+    /// unauthenticated caller while access control is not enforced.
     pub(crate) fn writes_as(&self, said: Option<String>) -> String {
-        // What issuers call their users may be longer than what is kept.
+        // An OIDC user name can exceed the stored length.
         let known = self.user().map(|user| shortened(user, LONGEST_WRITER));
         known.or(said.filter(|_| !self.is_judged())).unwrap_or_default()
     }
 
-    /// The user that the caller has proven to be, and the id of what proved it; empty where there is none.
+    /// Returns the authenticated user name and the credential ID. Each is empty if there is none.
     pub(crate) fn identity(&self) -> (&str, &str) {
         match &self.judged {
             Some(judged) if !judged.session.user.is_empty() => {
                 let Session { user, credential, .. } = &*judged.session;
-                // What an issuer says has no id.
+                // OIDC and LDAP credentials have no ID.
                 (user, if credential.starts_with('{') { "" } else { credential })
             }
             _ => ("", ""),
         }
     }
 
-    /// The user that the caller has proven to be.
+    /// Returns the authenticated user name.
     #[inline]
     pub(crate) fn user(&self) -> Option<&str> {
         let judged = self.judged.as_ref()?;
         Some(&*judged.session.user).filter(|user| !user.is_empty())
     }
 
-    /// Who it was when it was judged last, and from where.
+    /// Returns the session and origin of the caller's last authentication.
     #[inline]
     pub(super) fn judged_as(&self) -> Option<(&Arc<Session>, Origin<'_>)> {
         let judged = self.judged.as_deref()?;
@@ -436,13 +440,12 @@ impl Caller {
         Some((&judged.session, Origin { address, client, is_here: false }))
     }
 
-    /// Whether one is a clone of the other.
+    /// Returns whether `other` is a clone of this caller.
     #[inline]
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.judged.as_ref().map(Arc::as_ptr) == other.judged.as_ref().map(Arc::as_ptr)
     }
 
-    /// Whether the caller is an administrator.
     pub(crate) fn is_admin(&self) -> bool {
         self.judged.as_ref().is_some_and(|judged| judged.session.rights.is_admin())
     }

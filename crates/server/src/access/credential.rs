@@ -1,4 +1,4 @@
-//! What a token or a remembered credential stands for, as the rights are at one moment.
+//! Resolves tokens and credential IDs to sessions against one snapshot of the access records.
 
 use quorate_core::kind::cell::Cell;
 use quorate_core::store::State;
@@ -10,7 +10,7 @@ use super::tokens::{self, Claims};
 use super::{Access, NOBODY, Session, View};
 use crate::clock;
 
-/// Stands in place of a credential's id for tokens of a Nacos cluster, which name none.
+/// The credential ID used for tokens that Nacos issued, which carry none.
 const OF_NACOS: &str = "nacos-token";
 
 impl Access {
@@ -25,7 +25,8 @@ impl Access {
         let now = clock::unix_ms() / 1000;
         match (tokens::read(&self.keys(&view.state), token, now), &self.settings.token_key) {
             (Err(tokens::STRANGE), Some(key)) => {
-                // Whatever else it says: who has that key names users, and no credentials of this cluster.
+                // Ignore `cid`: the holder of the Nacos key must not be able to name a local
+                // credential.
                 let Claims { sub: name, exp, cid: _ } = key.read(token, now)?;
                 self.of_credential(view, &name, OF_NACOS, exp)
             }
@@ -36,7 +37,7 @@ impl Access {
         }
     }
 
-    /// An API token that counts, and until when, in seconds since 1970.
+    /// Returns an API token's record and its expiry in Unix seconds, if the token is valid.
     pub(super) fn api_token(
         &self,
         state: &State,
@@ -49,21 +50,21 @@ impl Access {
         bool::from(is_right).then_some((held, until))
     }
 
-    /// Until when an API token counts, in seconds since 1970; `None`: it has no end, or has ended.
+    /// Returns an API token's expiry in Unix seconds, or `None` if it never expires or has expired.
     pub(crate) fn end_of_token(&self, id: &str) -> Option<u64> {
         let end = |state: &State| self.end_of(state.cell(&records::token_cell(id))?);
         self.node.store().look(end).filter(|end| *end < u64::MAX)
     }
 
-    /// Until when a cell counts, in seconds since 1970; `None`: it does not any more, although nothing was
-    /// written since.
+    /// Returns a KV entry's expiry in Unix seconds. Returns `None` if it has expired, even if no
+    /// write has advanced the state's time since.
     fn end_of(&self, cell: &Cell) -> Option<u64> {
         let Some(expires) = cell.expires else { return Some(u64::MAX) };
         let left_ms = expires.0.checked_sub(self.node.steady_time().0).filter(|left| *left > 0)?;
         Some((clock::unix_ms() + left_ms) / 1000)
     }
 
-    /// A user who has shown a credential before.
+    /// Creates a session from the ID of a credential that the user presented earlier.
     pub(super) fn of_credential(
         &self,
         view: &View,
@@ -73,8 +74,8 @@ impl Access {
     ) -> Result<Session, &'static str> {
         let state = &view.state;
         if id == OF_NACOS {
-            // Whoever can log in there, by a password that everybody knows perhaps, administers nothing here, and
-            // makes nothing of it that stays.
+            // Nacos may still have a default password, so its tokens never grant administrator
+            // access and cannot create lasting credentials.
             let session = self.session(view, (name, id), None, until)?;
             let is_admin = session.rights.is_admin();
             return if is_admin {

@@ -1,6 +1,6 @@
-//! Tokens that others make for their users: jobs of a CI, service accounts, people. What an issuer signs with is
-//! fetched from where an operator has said that it is, never from where a token says, and is used on for a day
-//! while the issuer is away.
+//! Verification of OIDC tokens for CI jobs, service accounts and people. Signing keys are fetched
+//! only from issuer URLs that an operator has configured, never from a URL in a token. Cached keys
+//! stay valid for a day if the provider is unavailable.
 
 pub(super) mod browser;
 mod fetch;
@@ -40,30 +40,30 @@ pub(super) use self::said::IssuerClaims;
 use super::records::{self, Issuer};
 use super::{Access, Busy};
 
-/// Keys are used for so long after they were fetched.
+/// Maximum age of cached keys.
 const KEEP: Duration = Duration::from_hours(24);
-/// Past that they are fetched again while they are used.
+/// Age at which the use of cached keys triggers a background refresh.
 const FRESH: Duration = Duration::from_hours(1);
-/// An issuer is asked once in so long at most.
+/// Minimum interval between fetches from one provider.
 const ASK_EVERY: Duration = Duration::from_mins(1);
-/// How long a request waits for keys: clients give up after three seconds.
+/// Maximum time that a request waits for keys. Clients time out after three seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Timeout for fetching a provider's metadata and keys in the background.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of keys tried for one token, which bounds the work for an unauthenticated request.
 const MAX_CANDIDATE_KEYS: usize = 10;
-/// Longest name of a user, as OpenID Connect Core §2 has it.
+/// Maximum length of the `sub` claim (OpenID Connect Core §2).
 const LONGEST_SUBJECT: usize = 255;
 
-/// What stands for the issuer where a directory vouches for somebody.
+/// The issuer URL of LDAP role mappings and tokens.
 pub(crate) const DIRECTORY: &str = "ldap";
-/// The claim that names groups there.
+/// The claim that lists a user's groups.
 pub(crate) const GROUPS: &str = "groups";
 
-/// Why a token is not read whose issuer may have new keys.
+/// The error for a token whose signing key is not cached. The provider may have rotated its keys.
 pub(super) const NO_KEY: &str = "token signing key not found in the issuer's key set";
 
-/// Whether an issuer is being asked.
+/// The state of a key fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Asking {
     #[default]
@@ -72,25 +72,25 @@ enum Asking {
     Open,
 }
 
-/// What is known of an issuer's keys.
+/// The cached keys and metadata of one provider.
 #[derive(Debug, Default)]
 struct IssuerKeys {
     keys: Keys,
-    /// When they were fetched; `None`: never.
+    /// Time of the last successful fetch.
     fetched: Option<Instant>,
-    /// When it was asked last.
+    /// Time at which a fetch was last requested.
     asked: Option<Instant>,
     asking: Asking,
-    /// Whether it answered then.
+    /// Whether the last fetch succeeded.
     is_well: bool,
-    /// Else why not.
+    /// The error of the last fetch, or empty.
     fault: String,
-    /// What it said of itself when the keys were fetched.
+    /// The discovery document from the last successful fetch.
     about: Arc<Discovery>,
 }
 
 impl IssuerKeys {
-    /// Has it asked, unless that was done lately; false when it will not be.
+    /// Requests a fetch unless that is rate limited. Returns whether a fetch is pending.
     fn want(&mut self, now: Instant) -> bool {
         let is_early = self.asked.is_some_and(|asked| now.duration_since(asked) < ASK_EVERY);
         if self.asking == Asking::No && !is_early {
@@ -113,16 +113,16 @@ struct IssuerClaim {
     iss: String,
 }
 
-/// See the module.
+/// The key cache for all OIDC providers.
 pub(crate) struct Issuers {
-    /// By URL: those alone that an operator has named.
+    /// Keys by issuer URL. Contains only configured issuers.
     held: Mutex<HashMap<Box<str>, IssuerKeys>>,
-    /// Somebody is to be asked.
+    /// Wakes the fetch task.
     wanted: Notify,
-    /// Counts answers.
+    /// Counts completed fetches.
     answers: watch::Sender<u64>,
     files: Arc<IssuerFiles>,
-    /// Those who may change a code at this moment.
+    /// Limits concurrent authorization code exchanges.
     changed: Semaphore,
     failures: Counter,
 }
@@ -134,7 +134,7 @@ impl Issuers {
         Self { held, wanted, answers, files, changed, failures }
     }
 
-    /// Whether a token has the form of those that issuers make.
+    /// Returns whether a token is a JWT signed with an algorithm that is accepted from providers.
     pub(super) fn is_theirs(token: &str) -> bool {
         let algorithm = decode_header(token).ok().map(|header| header.alg);
         algorithm.is_some_and(|it| [Algorithm::RS256, Algorithm::ES256].contains(&it))
@@ -215,7 +215,7 @@ impl Issuers {
         self.look(issuer, now, candidates).unwrap_or_default()
     }
 
-    /// Looks at what is known of an issuer, and has it asked again in time.
+    /// Reads a provider's cache entry unless it has expired. Requests a refresh if it is stale.
     fn look<T>(
         &self,
         issuer: &str,
@@ -231,10 +231,10 @@ impl Issuers {
         if age <= KEEP { look(held) } else { None }
     }
 
-    /// What an issuer says of itself.
+    /// Returns a provider's discovery document, fetching it if necessary.
     ///
     /// # Errors
-    /// It does not answer, or not as it should.
+    /// The provider is unreachable or its response is invalid.
     async fn about(&self, issuer: &str) -> Result<Arc<Discovery>, NoLogin> {
         let about = || self.look(issuer, Instant::now(), |held| Some(Arc::clone(&held.about)));
         if let Some(about) = about() {
@@ -243,16 +243,16 @@ impl Issuers {
         let learnt = self.learn_of(issuer, browser::PATIENCE).await;
         about().ok_or_else(|| {
             let fault = self.held.lock().get(issuer).map(|held| held.fault.clone());
-            // Asked less than a minute ago, it has the same fault.
+            // If the fetch was rate limited, report the error of the previous one.
             let fault = fault.filter(|fault| !fault.is_empty());
             fault.map_or_else(|| learnt.err().unwrap_or(Busy).into(), NoLogin::Issuer)
         })
     }
 
-    /// Has the keys fetched of the issuer of a token for which there was [`NO_KEY`], and waits for them.
+    /// Fetches the keys of a token's issuer after [`NO_KEY`], and waits for them.
     ///
     /// # Errors
-    /// [`Busy`]: it does not answer, or was asked just now.
+    /// [`Busy`]: the fetch failed, timed out or was rate limited.
     pub(super) async fn learn(&self, token: &str, known: &[Issuer]) -> Result<(), Busy> {
         let issuer = &*named_by(token).unwrap_or_default();
         if known.iter().all(|known| known.url != issuer) {
@@ -262,7 +262,7 @@ impl Issuers {
         self.learn_of(issuer, PATIENCE).await
     }
 
-    /// The same of an issuer that is known by its URL.
+    /// Fetches the keys for an issuer URL, and waits up to `patience` for them.
     async fn learn_of(&self, issuer: &str, patience: Duration) -> Result<(), Busy> {
         if !self.held.lock().entry(issuer.into()).or_default().want(Instant::now()) {
             return Err(Busy);
@@ -276,7 +276,7 @@ impl Issuers {
         if is_answered && is_well { Ok(()) } else { Err(Busy) }
     }
 
-    /// Asks issuers, for as long as the server runs.
+    /// Performs the requested fetches until the server stops.
     pub(crate) async fn tend(&self) {
         let mut open = FuturesUnordered::new();
         loop {
@@ -324,7 +324,8 @@ impl Issuers {
 }
 
 impl Access {
-    /// What a token says that is not of this cluster, if it has issuers and the token the form of theirs.
+    /// Verifies a provider's token. Returns `None` if no issuers are configured or the token does
+    /// not look like a provider's token.
     pub(super) fn said_by_issuer(
         &self,
         state: &State,
@@ -341,7 +342,7 @@ impl Access {
         }))
     }
 
-    /// Has the keys of a token's issuer fetched, if its own is not known.
+    /// Fetches the keys of a token's issuer if the token's signing key is not cached.
     pub(super) async fn learn_keys(&self, token: &str) -> Result<(), Busy> {
         if self.of_token(token).err() != Some(NO_KEY) {
             return Ok(());
@@ -351,13 +352,13 @@ impl Access {
         self.issuers.learn(token, &known).await
     }
 
-    /// Fetches keys of issuers when they are wanted, for as long as the server runs.
+    /// Fetches providers' keys on demand until the server stops.
     pub(crate) async fn ask_issuers(&self) {
         self.issuers.tend().await;
     }
 }
 
-/// The issuer that a token names. Nothing is proven by it.
+/// Returns a token's `iss` claim without verifying the token.
 fn named_by(token: &str) -> Option<String> {
     insecure_decode_claims::<IssuerClaim>(token).ok().map(|named| named.iss)
 }

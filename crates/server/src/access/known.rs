@@ -1,4 +1,4 @@
-//! What was found out of tokens and users, thrown away as a whole when rights change.
+//! Cache of sessions and user permissions. Any change to the access records clears it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -7,28 +7,28 @@ use std::sync::Arc;
 use super::Session;
 use super::rules::Rights;
 
-/// Tokens whose users are remembered.
+/// Maximum number of entries in each map.
 const KNOWN: usize = 100_000;
-/// Their bytes.
+/// Maximum total size of the cached keys and credentials.
 const KNOWN_BYTES: usize = 64 << 20;
 
-/// See the module.
+/// The cached sessions and permissions.
 #[derive(Default)]
 pub(super) struct SessionCache {
-    /// [`quorate_core::store::Store::access_changes`] that this was made of.
+    /// The [`quorate_core::store::Store::access_changes`] value that the cache is valid for.
     pub(super) at: u64,
-    /// By tokens that were sent.
+    /// Sessions by client token.
     tokens: HashMap<Box<str>, Arc<Session>, BuildHasherDefault<ByEnd>>,
-    /// By names that are made here: apart, for anybody may send any text as a token.
+    /// Sessions by internal key. They are separate because a client can send any string as a token.
     others: HashMap<Box<str>, Arc<Session>>,
-    /// By user.
+    /// Permissions by user name.
     pub(super) rights: HashMap<Box<str>, Arc<Rights>>,
-    /// Bytes of tokens and what they say: those of issuers have some KiB.
+    /// Size of the cached keys and credentials. An OIDC token takes several KiB.
     bytes: usize,
 }
 
 impl SessionCache {
-    /// Forgets all when the rights have changed, or when it is too much.
+    /// Clears the cache if the access records have changed or the cache is full.
     pub(super) fn renew(&mut self, at: u64) {
         let most = self.tokens.len().max(self.others.len()).max(self.rights.len());
         if self.at != at || most >= KNOWN || self.bytes >= KNOWN_BYTES {
@@ -36,7 +36,7 @@ impl SessionCache {
         }
     }
 
-    /// What a text stands for.
+    /// Looks up a session by token or internal key.
     pub(super) fn session(&self, (text, is_token): (&str, bool)) -> Option<&Arc<Session>> {
         if is_token { self.tokens.get(text) } else { self.others.get(text) }
     }
@@ -51,8 +51,9 @@ impl SessionCache {
     }
 }
 
-/// Finds tokens by their ends. Those are drawn or signed, and none is kept that was not found right: nobody can
-/// choose many with the same. To hash all of them would cost a read more than all else that rights do.
+/// Hashes only the last 16 bytes of a token. Those are random or part of a signature, and only
+/// valid tokens are cached, so clients cannot force collisions. Hashing the whole token would cost
+/// more than the rest of a read's authorization.
 #[derive(Debug, Default)]
 pub(super) struct ByEnd(u64);
 
@@ -66,7 +67,7 @@ impl Hasher for ByEnd {
         self.0 = end.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 
-    /// The same mark comes after every text.
+    /// Ignores the terminator that `str` appends.
     fn write_u8(&mut self, _: u8) {}
 
     fn finish(&self) -> u64 {
@@ -87,7 +88,7 @@ mod tests {
             let md5 = quorate_core::content::Md5::of(&number.to_be_bytes());
             hasher.hash_one(format!("always.the.same.{md5}").as_str())
         });
-        // Those are the parts of a hash by which a table looks.
+        // `HashMap` uses the low bits and the top seven bits of a hash.
         let (mut low, mut high) = (vec![0; 1024], vec![0; 128]);
         for hash in hashes {
             low[usize::try_from(hash % 1024).unwrap()] += 1;

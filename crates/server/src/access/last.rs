@@ -1,5 +1,6 @@
-//! Who asked last over a connection. A busy client sends the same token with each request: it is looked up once a
-//! second, and whenever rights change. Credentials end at whole seconds, so none counts longer for this.
+//! Per-connection cache of the last authenticated caller. A busy client sends the same token with
+//! every request, so the token is looked up once a second and whenever permissions change.
+//! Credentials expire on whole seconds, so the cache never extends one.
 
 use std::net::IpAddr;
 
@@ -9,26 +10,26 @@ use subtle::ConstantTimeEq;
 use super::{Access, Caller, Credentials, Origin};
 use crate::clock;
 
-/// Bytes of token and client's name that a connection may keep. Tokens of issuers have more.
+/// Maximum cached size of the token and client name. OIDC tokens are larger and are not cached.
 const KEPT_BYTES: usize = 512;
 
-/// See the module.
+/// The last token used on a connection, and its caller.
 #[derive(Default)]
 pub(crate) struct LastCaller(Mutex<Option<Box<TokenUse>>>);
 
 impl std::fmt::Debug for LastCaller {
-    /// Without the token.
+    /// Omits the token.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("LastCaller")
     }
 }
 
 struct TokenUse {
-    /// The token, then what the client calls itself: one piece of memory to fetch.
+    /// The token followed by the client name, in one allocation for cache locality.
     texts: Box<[u8]>,
     token_bytes: usize,
     address: IpAddr,
-    /// [`Access::changes`] and the seconds since 1970, both read before the caller was judged.
+    /// [`Access::changes`] and the Unix time in seconds, both read before authentication.
     moment: (u64, u64),
     caller: Caller,
 }
@@ -43,14 +44,14 @@ impl TokenUse {
     fn is_of(&self, token: &str, origin: Origin<'_>) -> bool {
         let Origin { address, client, is_here } = origin;
         let (kept_token, kept_client) = self.texts.split_at(self.token_bytes);
-        // Not `==`: comparing an empty text, which has no memory, takes some processors 200 ns.
+        // Avoid `==` on an empty slice: its dangling pointer costs about 200 ns on some processors.
         let is_client = kept_client.len() == client.len()
             && (client.is_empty() || kept_client == client.as_bytes());
         !is_here && self.address == address && is_client && is_same(kept_token, token.as_bytes())
     }
 }
 
-/// Compares in a time that does not tell where two tokens differ, sixteen bytes at once.
+/// Compares two tokens in constant time, sixteen bytes at a time.
 #[inline]
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
@@ -61,7 +62,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 impl Access {
-    /// [`Access::caller_now`] for a request of a connection. Behind a proxy each request may be another's.
+    /// Calls [`Access::caller_now`] through a connection's cache. Behind a proxy, consecutive
+    /// requests can come from different callers.
     #[inline]
     pub(crate) fn caller_over(
         &self,
@@ -78,7 +80,7 @@ impl Access {
             return Some(last.caller.clone());
         }
         let caller = self.caller_now(given, origin)?;
-        // The operator's key counts by where each request comes from, and `observe` notes each request.
+        // The operator key depends on each request's origin, and observe mode records each request.
         let is_kept = !origin.is_here
             && caller.is_judged()
             && caller.user().is_some()
@@ -107,7 +109,7 @@ mod tests {
             other.truncate(at);
             assert!(!used.is_of(&other, origin), "{other}");
         }
-        // The same first words and the same rest.
+        // Same first 16 bytes and same remainder, but shorter.
         assert!(!used.is_of("012345678901234523456789", origin));
         assert!(!used.is_of(&format!("{token}ja"), Origin { client: "va", ..origin }));
         for other in [

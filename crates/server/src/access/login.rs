@@ -1,4 +1,4 @@
-//! Proving to be a user: by a name and a password, or by an API token in its place.
+//! Login with a user name and either a password or an API token.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::tokens::{self, Claims, SigningKey};
 use super::{Access, Busy, Judgement, NO_TOKEN, NOBODY, directory};
 use crate::clock;
 
-/// What a request says to prove who asks.
+/// The credentials that a request carries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Credentials<'a> {
     None,
@@ -21,7 +21,6 @@ pub(crate) enum Credentials<'a> {
 }
 
 impl<'a> Credentials<'a> {
-    /// The same, of its own.
     pub(crate) fn into_owned(self) -> Credentials<'static> {
         let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
         match self {
@@ -33,8 +32,8 @@ impl<'a> Credentials<'a> {
         }
     }
 
-    /// Of the parts that any dialect knows; the first that is there counts. `bearer` is what stands behind
-    /// that word in `Authorization`.
+    /// Selects a request's credentials: the bearer token from `Authorization`, then the token
+    /// parameter, then the user name and password.
     #[inline]
     pub(crate) fn of(
         bearer: Option<Cow<'a, str>>,
@@ -53,17 +52,18 @@ impl<'a> Credentials<'a> {
     }
 }
 
-/// A login that was right.
+/// The result of a successful login.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LoggedIn {
     pub(crate) token: String,
-    /// Seconds that it counts.
+    /// Lifetime of the token in seconds.
     pub(crate) ttl: u64,
     pub(crate) is_admin: bool,
 }
 
 impl Access {
-    /// Whether name and password are right; `None` when that has to be checked.
+    /// Authenticates a user name and password from cached data. Returns `None` if the password must
+    /// be checked first.
     pub(super) fn of_password(&self, name: &str, password: &str) -> Option<Judgement> {
         let view = self.view();
         if let Some(id) = tokens::api_token_id(password) {
@@ -83,7 +83,8 @@ impl Access {
         })
     }
 
-    /// The credential that a password is, if there is one; `None`: it has to be checked.
+    /// Returns the ID of the credential that matches a password, `Some(None)` if none does, and
+    /// `None` if the result is not cached.
     fn credential(&self, state: &State, name: &str, password: &str) -> Option<Option<String>> {
         let user: Option<User> = records::read(state, &records::user_cell(name));
         let Some(user) = user else { return self.credential_there(state, name, password) };
@@ -99,7 +100,7 @@ impl Access {
         is_known.then_some(None)
     }
 
-    /// Checks a password with all that it could be. What was found is remembered.
+    /// Checks a password against the user's valid credentials, or with LDAP, and caches the result.
     pub(super) async fn check(&self, name: &str, password: &str, from: IpAddr) -> Result<(), Busy> {
         if tokens::api_token_id(password).is_some() {
             return Ok(());
@@ -137,7 +138,7 @@ impl Access {
             None => self.credential(&view.state, name, password).flatten(),
         };
         let Some(cid) = credential else { return Ok(None) };
-        // With the rights that its token will have.
+        // Compute the permissions that the token will have.
         let session = self.of_credential(&view, name, &cid, u64::MAX);
         let Ok(session) = session else { return Ok(None) };
         let ttl = self.settings.token_ttl.as_secs();
@@ -150,10 +151,10 @@ impl Access {
         Ok(token.map(|token| (claims.sub, LoggedIn { token, ttl, is_admin })))
     }
 
-    /// Who a token of a login stands for, and what is left of it.
+    /// Returns the user name and remaining lifetime of a token, or `None` if it is invalid.
     ///
     /// # Errors
-    /// [`Busy`]: its issuer's keys are not there.
+    /// [`Busy`]: the issuer's keys are unavailable.
     pub(crate) async fn known_by(
         &self,
         token: &str,
@@ -167,7 +168,7 @@ impl Access {
         Ok(Some((session.user.to_string(), Some(logged_in))))
     }
 
-    /// What tokens are signed with: the first now, the others before.
+    /// Returns the token keys. The first signs new tokens, and the others only verify older ones.
     pub(super) fn keys(&self, state: &State) -> Vec<SigningKey> {
         let Salts { current, older } =
             records::read(state, &records::salts_cell()).unwrap_or_default();
@@ -179,12 +180,12 @@ impl Access {
         std::iter::once((current, u64::MAX)).chain(older).flat_map(of_salt).collect()
     }
 
-    /// How long the token of a login counts.
+    /// Returns the lifetime of login tokens.
     pub(crate) const fn token_ttl(&self) -> Duration {
         self.settings.token_ttl
     }
 
-    /// The hash of a new password.
+    /// Hashes a new password.
     ///
     /// # Errors
     /// [`Busy`].

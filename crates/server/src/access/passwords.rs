@@ -1,5 +1,6 @@
-//! Passwords. Checking one takes a processor for 90 ms and more, so what was checked is remembered, few are
-//! checked at one time, and who guesses is answered without a check.
+//! Password hashing and verification. One bcrypt check takes at least 90 ms of CPU time, so results
+//! are cached, concurrency is limited, and repeated failures from an address are rejected without a
+//! check.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -16,27 +17,28 @@ use tokio::time::{Instant, sleep};
 
 use crate::sockets::network;
 
-/// As the reference has it: hashes of one are taken by the other.
+/// The bcrypt cost that Nacos uses, so that hashes are interchangeable.
 const COST: u32 = 10;
-/// Of hashes that others have made. Each step up doubles the time of a check, and logins wait for each other.
+/// Accepted costs of imported hashes. Each step doubles the time of a check, which delays other
+/// logins.
 const COSTS: RangeInclusive<u32> = 4..=12;
-/// More are not looked at.
+/// bcrypt ignores any further bytes of a password.
 pub(crate) const LONGEST_BYTES: usize = 72;
-/// Checks that may wait.
+/// Maximum number of queued checks.
 const WAITING: usize = 1000;
-/// Checks that are remembered.
+/// Maximum number of cached results, and of tracked failure counts.
 const REMEMBERED: usize = 100_000;
 const RIGHT_FOR: Duration = Duration::from_hours(1);
 const WRONG_FOR: Duration = Duration::from_mins(1);
-/// Different wrong passwords that one address may try: of one name, and of all.
+/// Maximum number of distinct wrong passwords from one address: for one user name, and in total.
 const GUESSES: (usize, usize) = (10, 100);
-/// After so long they are forgotten.
+/// The window in which wrong passwords are counted.
 const GUESSES_FOR: Duration = Duration::from_mins(10);
-/// A hash that no password has: who is not known takes as long as who is.
+/// A dummy hash, so that an unknown user takes as long to reject as a known one.
 const NOBODY: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
-/// Who asks cannot be found out now: too many passwords wait to be checked, or the issuer of a token does not
-/// say with what it signs.
+/// Authentication is temporarily unavailable: too many password checks are queued, or the identity
+/// provider did not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Busy;
 
@@ -49,7 +51,7 @@ impl fmt::Display for Busy {
     }
 }
 
-/// Whether a text is the hash of a password, made by anybody, that can be checked in a short time.
+/// Returns whether a string is a bcrypt hash with an accepted cost.
 pub(crate) fn is_hash(text: &str) -> bool {
     let rest = ["$2a$", "$2b$", "$2y$"].iter().find_map(|version| text.strip_prefix(version));
     let parts = rest.and_then(|rest| rest.split_once('$'));
@@ -60,20 +62,21 @@ pub(crate) fn is_hash(text: &str) -> bool {
     })
 }
 
-/// A check: of whom, which password, upon which hash. As a tag, so that none is in memory.
+/// An HMAC of a user name, password and hash. It serves as a cache key, so that no password stays
+/// in memory.
 pub(super) type Tag = [u8; 32];
 
-/// An address, and the name that it tries; `None`: whichever.
+/// A client address and the user name that it tries. `None` stands for all names.
 type Guesser = (IpAddr, Option<Box<str>>);
 
-/// Wrong passwords of one address, by when the first came.
+/// The wrong passwords of one [`Guesser`], and the time of the first.
 #[derive(Debug)]
 struct Guesses {
     since: Instant,
     tags: HashSet<Tag>,
 }
 
-/// See the module.
+/// The password verifier, with its result cache and failed-login limits.
 pub(super) struct Passwords {
     key: hmac::Key,
     remembered: Mutex<HashMap<Tag, (Instant, bool)>>,
@@ -84,10 +87,10 @@ pub(super) struct Passwords {
 }
 
 impl Passwords {
-    /// `checks` counts those that took a processor.
+    /// Creates a verifier. `checks` counts the bcrypt verifications.
     pub(super) fn new(checks: Counter) -> Self {
         let mut key = [0; 32];
-        // Without random numbers nothing is remembered under a key that others know: see `is_random`.
+        // Without a random key the tags would be predictable, so no check gets a permit.
         let is_random = rand::fill(&mut key).is_ok();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -109,14 +112,14 @@ impl Passwords {
         context.sign().as_ref().try_into().unwrap_or_default()
     }
 
-    /// Whether a password is right, if that is remembered.
+    /// Returns the cached result of a password check.
     pub(super) fn remembered(&self, name: &str, password: &str, hash: &str) -> Option<bool> {
         let tag = self.tag(name, password, hash);
         let (until, is_right) = *self.remembered.lock().get(&tag)?;
         (Instant::now() < until).then_some(is_right)
     }
 
-    /// Whether a password is that of one of these hashes; none: of a name that nobody has.
+    /// Returns whether a password matches one of `hashes`, which is empty for an unknown user.
     ///
     /// # Errors
     /// [`Busy`].
@@ -140,12 +143,12 @@ impl Passwords {
                 }
             }
         }
-        // One guess, however many passwords the name has.
+        // Count one failure, however many passwords the user has.
         self.note_guess(name, from, self.tag(name, password, ""));
         Ok(false)
     }
 
-    /// `None`: not looked at, for there were too many guesses.
+    /// Checks one hash. Returns `None` if the check was skipped after too many failed logins.
     async fn check_one(
         &self,
         (name, from): (&str, IpAddr),
@@ -161,7 +164,7 @@ impl Passwords {
             return Ok(known);
         }
         let turn = self.turn().await?;
-        // Many may have waited with the same one, or with guesses.
+        // Requests ahead in the queue may have cached this result or reached the failure limit.
         if let Some(known) = known() {
             return Ok(known);
         }
@@ -178,7 +181,7 @@ impl Passwords {
         Ok(Some(is_right))
     }
 
-    /// The hash of a new password.
+    /// Hashes a new password.
     ///
     /// # Errors
     /// [`Busy`].
@@ -191,7 +194,7 @@ impl Passwords {
         hashed.await?.ok_or(Busy)
     }
 
-    /// Waits for one, with as many others as may wait.
+    /// Waits for a permit to run bcrypt, or fails if the queue is full.
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Busy> {
         let _waits = self.waiting.try_acquire().map_err(|_| Busy)?;
         Arc::clone(&self.turns).acquire_owned().await.map_err(|_| Busy)
@@ -220,7 +223,7 @@ impl Passwords {
             if held.since.elapsed() >= GUESSES_FOR {
                 *held = now();
             }
-            // What was typed as a name may be a password.
+            // Do not log the user name: it may be a password typed into the wrong field.
             if held.tags.insert(tag) && held.tags.len() == most {
                 tracing::warn!(
                     %from,
@@ -268,7 +271,7 @@ mod tests {
         assert_eq!(passwords.remembered("other", "right", &hash), None);
     }
 
-    /// While a password is being changed two of them count.
+    /// Two passwords are valid during a rotation.
     #[tokio::test]
     async fn a_right_password_is_no_guess() {
         let passwords = Passwords::new(Counter::default());
@@ -306,10 +309,10 @@ mod tests {
         assert_eq!(passwords.check(("me", HERE), "wrong", &[]).await, Ok(false));
     }
 
-    /// Hashes of other programs, which differ in their version.
+    /// Other programs use different bcrypt version prefixes.
     #[tokio::test]
     async fn hashes_of_others_are_taken() {
-        // Of the reference's first password.
+        // The hash of Nacos's default password.
         let hash = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
         let passwords = Passwords::new(Counter::default());
         for version in ["$2a$", "$2b$", "$2y$"] {
@@ -347,7 +350,7 @@ mod tests {
         for guess in 0..GUESSES.0 {
             passwords.note_guess("me", HERE, [u8::try_from(guess).unwrap(); 32]);
         }
-        // The same one again and again is no guess.
+        // Repeating the same wrong password counts once.
         (0..100).for_each(|_| passwords.note_guess("other", there, [1; 32]));
         let too_much = |name, from| passwords.guesses_too_much(name, from);
         assert!(too_much("me", HERE) && !too_much("me", there) && !too_much("other", HERE));

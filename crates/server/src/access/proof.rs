@@ -1,4 +1,5 @@
-//! Proof that a caller may: the only way to an operation. [`Caller::may`](super::Caller::may) makes it.
+//! Type-level proof of authorization. Operations require an [`Allowed`], which
+//! [`Caller::may`](super::Caller::may) creates.
 
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -11,15 +12,15 @@ use quorate_core::store::Stub;
 
 use super::rules::{Action, Kind, Place};
 
-/// Reading, as a type.
+/// Marker type for read access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Read;
 
-/// Writing, as a type.
+/// Marker type for write access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Write;
 
-/// What a type stands for.
+/// A marker type for an [`Action`].
 pub(crate) trait Doing {
     const ACTION: Action;
 }
@@ -32,9 +33,9 @@ impl Doing for Write {
     const ACTION: Action = Action::Write;
 }
 
-/// What permissions are for.
+/// A key that permissions can apply to.
 pub(crate) trait Resource {
-    /// In the words of permissions.
+    /// Returns the path that permission patterns are matched against.
     fn place(&self) -> Place<'_>;
 }
 
@@ -52,7 +53,7 @@ impl Resource for ServiceKey {
     }
 }
 
-/// What is kept of a configuration's past is as much its own as the configuration.
+/// A history entry requires the same permissions as its config.
 impl Resource for Arc<Stub> {
     fn place(&self) -> Place<'_> {
         self.key.place()
@@ -65,7 +66,7 @@ impl Resource for ChangeItem {
     }
 }
 
-/// A key, or several, to which its holder may do this.
+/// One or more keys on which the action `A` has been authorized.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Allowed<A, K> {
     key: K,
@@ -77,12 +78,12 @@ impl<A, K> Allowed<A, K> {
         Self { key, action: PhantomData }
     }
 
-    /// For what the server does by itself, or has judged before: `tests/tidy` lists where.
+    /// Skips the check, for the server's own work or a key that is already authorized. `tests/tidy`
+    /// lists the permitted call sites.
     pub(crate) const fn by_server(key: K) -> Self {
         Self::new(key)
     }
 
-    /// The key alone.
     pub(crate) fn into_key(self) -> K {
         self.key
     }

@@ -1,4 +1,4 @@
-//! What the cluster remembers of who may do what: the values of the cells, in JSON.
+//! The replicated access control records. Each is the JSON value of a KV entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,15 @@ use quorate_core::time::Revision;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// How callers are judged.
+/// The cluster's auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Mode {
-    /// Everybody may do anything; administration is for who is on the node's machine.
+    /// All requests are allowed, but administration is limited to the node's host.
     Off,
-    /// The same, and who would be refused is listed.
+    /// Like `Off`, but requests that would be denied are recorded.
     Observe,
-    /// Rights count.
+    /// Permissions are enforced.
     Enforce,
 }
 
@@ -32,39 +32,40 @@ impl Mode {
     }
 }
 
-/// The cell [`cell::MODE`]: without a mode nobody has chosen one.
+/// The value of [`cell::MODE`]. `mode` is `None` until a mode is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Chosen {
     pub(crate) mode: Option<Mode>,
 }
 
-/// What login tokens are signed with, beside the cluster's secret.
+/// The salts that derive the token signing keys from the cluster secret.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Salts {
     pub(crate) current: String,
-    /// Those before it, the newest first.
+    /// Previous salts, newest first.
     pub(crate) older: Vec<OldSalt>,
 }
 
-/// What tokens were signed with: they count until they end, but no longer than until then.
+/// A previous salt. Its tokens stay valid until they expire, or until `until_ms` if that is
+/// earlier.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OldSalt {
     pub(crate) salt: String,
-    /// In milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(crate) until_ms: u64,
 }
 
-/// One way to prove to be a user.
+/// One of a user's passwords.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Credential {
-    /// Tokens name the one that they came from.
+    /// Login tokens carry the ID of the credential that they were issued for.
     pub(crate) id: String,
-    /// bcrypt
+    /// The bcrypt hash.
     pub(crate) hash: String,
-    /// From then on it does not count, in milliseconds since 1970.
+    /// Expiry in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until_ms: Option<u64>,
 }
@@ -75,7 +76,7 @@ impl Credential {
     }
 }
 
-/// Somebody who logs in.
+/// A local user.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct User {
@@ -85,10 +86,10 @@ pub(crate) struct User {
     pub(crate) is_disabled: bool,
 }
 
-/// The letters of actions.
+/// The action letters: read, write and administer.
 pub(crate) const ACTIONS: &str = "rwa";
 
-/// Something that may be done.
+/// A grant of actions on a resource pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Permission {
     pub(crate) resource: String,
@@ -96,13 +97,14 @@ pub(crate) struct Permission {
 }
 
 impl Permission {
-    /// Whether both have an action on the same resource, however they write it.
+    /// Returns whether both permissions share an action on the same resource, however it is
+    /// spelled.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let mut actions = other.action.chars();
         self.parts() == other.parts() && actions.any(|action| self.action.contains(action))
     }
 
-    /// The namespace, and what follows it.
+    /// Splits the resource into its namespace and the rest.
     fn parts(&self) -> (&str, &str) {
         let resource = self.resource.trim();
         let (namespace, rest) = resource.split_once(':').unwrap_or((resource, ""));
@@ -110,7 +112,7 @@ impl Permission {
     }
 }
 
-/// What those who have it may do.
+/// A set of permissions that can be bound to users.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Role {
@@ -118,16 +120,18 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Removes the permission that is written so, as the reference does; false: there is none.
+    /// Removes the permission with exactly this spelling, as Nacos does. Returns whether it
+    /// existed.
     pub(crate) fn remove(&mut self, permission: &Permission) -> bool {
         let Permission { resource, action } = permission;
         let plain = Permission { resource: resource.trim().to_owned(), action: action.clone() };
         self.permissions.remove(permission) || self.permissions.remove(&plain)
     }
 
-    /// The same; where none is written so, takes its actions from those of its resource: `w` leaves `r` of `rw`.
+    /// Like [`Self::remove`], but without an exact match it removes the actions from the
+    /// permissions on that resource. Removing `w` from `rw` leaves `r`.
     pub(crate) fn remove_actions(&mut self, taken: &Permission) -> bool {
-        // A word such as `read` is no list of actions.
+        // A word such as `read` is not a list of action letters.
         let is_list = taken.action.chars().all(|letter| ACTIONS.contains(letter));
         if self.remove(taken) {
             return true;
@@ -143,33 +147,33 @@ impl Role {
     }
 }
 
-/// A token that is used in place of a password. Its cell's lifetime is its own.
+/// A token that can replace a password. It expires with its KV entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ApiToken {
     pub(crate) user: String,
-    /// SHA-256 of the token, in hexadecimal digits.
+    /// SHA-256 of the token, in hexadecimal.
     pub(crate) digest: String,
-    /// Some of the user's roles; `None`: all that the user may.
+    /// The subset of the user's roles that applies. `None` grants all of the user's permissions.
     pub(crate) roles: Option<BTreeSet<String>>,
-    /// Whether it is the user's password: another one ends it.
+    /// Whether the token serves as the user's password, so that a password change revokes it.
     pub(crate) is_password: bool,
 }
 
-/// An issuer of tokens, and what those may do of whom it says this.
+/// An OIDC or LDAP role mapping: the roles granted to tokens with matching claims.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Issuer {
     pub(crate) url: String,
-    /// For whom a token must be made.
+    /// The required `aud` claim.
     pub(crate) audience: String,
-    /// Patterns of claims by their names: all must fit.
+    /// Patterns by claim name. All must match.
     pub(crate) claims: BTreeMap<String, String>,
     pub(crate) roles: BTreeSet<String>,
-    /// Whether people log in there by browser, too: the audience is the client's id then.
+    /// Whether browser login is enabled. If so, `audience` is also the OAuth client ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_for_login: bool,
-    /// What else it is asked for when they do (RFC 6749 §3.3).
+    /// Additional scopes to request at login (RFC 6749 §3.3).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) scopes: BTreeSet<String>,
     /// Extra parameters of the authorization request, such as Google's `access_type`.
@@ -177,52 +181,50 @@ pub(crate) struct Issuer {
     pub(crate) auth_params: BTreeMap<String, String>,
 }
 
-/// Somebody who has logged in by browser at an issuer, which is asked now and then whether that one may still
-/// come in.
+/// An OIDC browser login that is periodically revalidated with the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Login {
-    /// Named by the person's tokens. It changes when the issuer takes its word back: those with another are
-    /// over.
+    /// The ID that the user's tokens carry. Revocation replaces it, which invalidates those tokens.
     pub(crate) id: String,
-    /// Of the person, as lists show it.
+    /// The user's display name.
     pub(crate) name: String,
-    /// What the issuer has said, as tokens carry it.
+    /// The claims, in the form that tokens carry.
     pub(crate) said: String,
 }
 
-/// By what an issuer is asked again about somebody, until it takes its word back. It may change with each
-/// question, and nobody's rights do: so it stands beside [`Login`], in [`Table::Audit`].
+/// The refresh token that revalidates a [`Login`]. It can change with every refresh without
+/// affecting permissions, so it is stored separately, in [`Table::Audit`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RefreshToken {
-    /// Of use to this cluster alone.
+    /// The token, encrypted with the cluster secret.
     pub(crate) sealed: String,
 }
 
-/// Before the names of issuers in [`Table::Access`].
+/// Key prefix of role mappings in [`Table::Access`].
 const ISSUER: &str = "issuer\u{2}";
-/// The same of people who have logged in at one, there and in [`Table::Audit`].
+/// Key prefix of OIDC logins in [`Table::Access`] and of refresh tokens in [`Table::Audit`].
 pub(crate) const LOGIN: &str = "login\u{2}";
 
-/// The value of a cell, if it is there.
+/// Reads a record. Returns `None` if it is missing or malformed.
 pub(crate) fn read<T: DeserializeOwned>(state: &State, key: &CellKey) -> Option<T> {
     serde_json::from_slice(&state.cell(key)?.value).ok()
 }
 
-/// All of a table by their names, and the revisions that wrote them.
+/// Returns the name, value and modification revision of every record in a table.
 pub(crate) fn all<T: DeserializeOwned>(
     state: &State,
     table: Table,
 ) -> impl Iterator<Item = (&str, T, Revision)> {
     state.cells_under(table, "").filter_map(|(key, cell)| {
         let value = serde_json::from_slice(&cell.value).ok()?;
-        // One that has expired is not there.
+        // Skip expired entries.
         state.cell(key).map(|_| (&*key.name, value, cell.modify_revision))
     })
 }
 
-/// All entries of issuers by their names, and the revisions that wrote them.
+/// Returns the name, value and modification revision of every role mapping.
 pub(crate) fn issuers(state: &State) -> impl Iterator<Item = (&str, Issuer, Revision)> {
     state.cells_under(Table::Access, ISSUER).filter_map(|(key, cell)| {
         let name = key.name.strip_prefix(ISSUER)?;
@@ -230,18 +232,18 @@ pub(crate) fn issuers(state: &State) -> impl Iterator<Item = (&str, Issuer, Revi
     })
 }
 
-/// Those of whom an issuer is asked again, by what tells each from all others.
+/// Returns the IDs of the OIDC users who have a stored refresh token.
 pub(crate) fn people_asked_about(state: &State) -> impl Iterator<Item = &str> {
     let cells = state.cells_under(Table::Audit, LOGIN);
     cells.filter_map(|(key, _)| key.name.strip_prefix(LOGIN))
 }
 
-/// Of a person, by what tells one from all others.
+/// Returns the key of an OIDC user's [`Login`].
 pub(crate) fn login_cell(person: &str) -> CellKey {
     CellKey::new(Table::Access, &format!("{LOGIN}{person}"))
 }
 
-/// The same of the [`RefreshToken`].
+/// Returns the key of an OIDC user's [`RefreshToken`].
 pub(crate) fn refresh_token_cell(person: &str) -> CellKey {
     CellKey::new(Table::Audit, &format!("{LOGIN}{person}"))
 }

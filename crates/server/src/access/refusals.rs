@@ -1,4 +1,5 @@
-//! Who was refused, or would be: for those who are about to switch rights on.
+//! Summary of the requests that were or would be denied, which operators review before they enforce
+//! access control.
 
 use std::collections::HashMap;
 use std::io;
@@ -12,30 +13,30 @@ use super::rules::Action;
 use crate::audit::{Actor, Audit, AuditEvent, AuditFilter, Outcome, files};
 use crate::clock;
 
-/// Different ones that are kept.
+/// Maximum number of distinct summaries.
 const MOST: usize = 10_000;
-/// Characters that are kept of what a client calls itself.
+/// Maximum stored length of a client name, in characters.
 const CLIENT_CHARS: usize = 100;
-/// For so long a refusal counts for who is about to switch rights on, in milliseconds.
+/// Time for which a denial is considered recent, in milliseconds.
 pub(crate) const LATELY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Of those that only the audit log has.
+/// The reason shown for denials that are known only from the audit log.
 const EARLIER: &str = "recorded in the audit log before this node started";
 
-/// Refusals of one caller that are alike.
+/// Denials with the same caller, resource and action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RefusalSummary {
-    /// Empty: nobody was known.
+    /// Empty for an unauthenticated caller.
     pub(crate) user: String,
     pub(crate) address: String,
-    /// What the client calls itself.
+    /// The client's self-reported name.
     pub(crate) client: String,
-    /// Up to the group.
+    /// The resource, truncated after the group.
     pub(crate) resource: String,
     pub(crate) action: String,
     pub(crate) reason: String,
     pub(crate) count: u64,
-    /// In milliseconds since 1970.
+    /// Time of the last denial, in Unix milliseconds.
     pub(crate) last_ms: u64,
 }
 
@@ -43,7 +44,7 @@ pub(crate) struct RefusalSummary {
 struct RefusalKey {
     user: Box<str>,
     address: IpAddr,
-    /// What the client calls itself.
+    /// The client's self-reported name.
     client: Box<str>,
     resource: Box<str>,
     action: char,
@@ -56,12 +57,12 @@ struct RefusalCount {
     last_ms: u64,
 }
 
-/// Those of this node.
+/// The denials on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    /// Since it started.
+    /// Denials since the node started.
     rows: Mutex<HashMap<RefusalKey, RefusalCount>>,
-    /// In milliseconds since 1970.
+    /// Start time of the node, in Unix milliseconds.
     started_ms: u64,
     audit: Arc<Audit>,
 }
@@ -107,7 +108,7 @@ impl Refusals {
         (row.reason, row.count, row.last_ms) = (reason, row.count + 1, clock::unix_ms());
     }
 
-    /// Those of the last day that the audit log has from before this node started.
+    /// Reads from the audit log the last day's denials that precede this node's start.
     fn earlier(&self) -> io::Result<HashMap<RefusalKey, RefusalCount>> {
         let since_ms = clock::unix_ms().saturating_sub(LATELY_MS);
         let mut rows = HashMap::new();
@@ -118,7 +119,7 @@ impl Refusals {
         let (found, _) = files::newest(&self.audit.directory, &wanted, MOST)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;
-            // Logins are there, too.
+            // Skip failed logins, which the audit log also contains.
             let actions = [Action::Read, Action::Write, Action::Administer];
             let action = actions.into_iter().find(|it| it.word() == action);
             let (Some(action), Ok(address)) = (action, actor.address.parse()) else { continue };
@@ -136,7 +137,7 @@ impl Refusals {
         Ok(rows)
     }
 
-    /// All of them. Blocks.
+    /// Returns all recent denials. Blocking.
     ///
     /// # Errors
     /// The audit log cannot be read.

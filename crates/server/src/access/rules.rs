@@ -1,7 +1,8 @@
-//! What permissions say: patterns of the reference's form, `<namespace>:<group>:<config|naming|lock>/<name>`
-//! with `*` for any characters, and areas of the cluster.
+//! Permission matching. A resource is either a cluster area or a Nacos-style pattern,
+//! `<namespace>:<group>:<config|naming|lock>/<name>`, in which `*` matches any characters.
 //!
-//! The reference takes them for regular expressions. What only makes sense as one grants nothing here.
+//! Nacos treats patterns as regular expressions. Here, a pattern with regular expression syntax
+//! grants nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,17 +11,17 @@ use quorate_core::key::PUBLIC_NAMESPACE;
 
 use crate::text::pattern::covers;
 
-/// What is done to something.
+/// An action that a permission can grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Read,
     Write,
-    /// Says how others may work there.
+    /// Manage a namespace's rules.
     Administer,
 }
 
 impl Action {
-    /// As permissions write it.
+    /// Returns the action's letter in a permission.
     pub(crate) const fn letter(self) -> char {
         match self {
             Self::Read => 'r',
@@ -38,7 +39,7 @@ impl Action {
     }
 }
 
-/// Several actions, as a permission names them.
+/// A set of actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Actions(u8);
 
@@ -62,7 +63,7 @@ impl Actions {
     }
 }
 
-/// What a key is of.
+/// The type of a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Config,
@@ -80,7 +81,7 @@ impl Kind {
     }
 }
 
-/// Configurations of this group say how others work in their namespace.
+/// The group of the configs that hold a namespace's rules.
 pub(crate) const RULES_GROUP: &str = "QUORATE";
 /// Data ID of the state of `quorate migrate follow`, in [`RULES_GROUP`] of the public namespace. It names configs
 /// of every namespace.
@@ -88,7 +89,7 @@ pub(crate) const MIGRATION_DATA_ID: &str = "migration.json";
 /// The group of every lock. Locks are always in the public namespace.
 pub(crate) const LOCK_GROUP: &str = "*";
 
-/// A key in the words of permissions.
+/// The path of a key, which permission patterns are matched against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place<'a> {
     pub(crate) namespace: &'a str,
@@ -115,10 +116,10 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// A part of the cluster beside its configurations and services.
+/// A permission scope for cluster-wide resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Area {
-    /// Users, roles, tokens: only administrators.
+    /// Users, roles and tokens. Limited to administrators.
     Access,
     Audit,
     Backup,
@@ -143,7 +144,7 @@ impl Area {
         Self::State,
     ];
 
-    /// As permissions name it, behind `cluster/`.
+    /// Returns the name that follows `cluster/` in a permission.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Access => "access",
@@ -158,10 +159,11 @@ impl Area {
         }
     }
 
-    /// The areas that a resource names, among them those of the reference.
+    /// Returns the areas that a resource names. Nacos's resource names are also accepted.
     fn named(resource: &str) -> &'static [Self] {
         match resource {
-            // Whoever may grant is an administrator.
+            // `cluster/access` is omitted: the ability to grant permissions equals administrator
+            // access.
             "cluster/audit" => &[Self::Audit],
             "cluster/backup" => &[Self::Backup],
             "cluster/clients" => &[Self::Clients],
@@ -176,12 +178,12 @@ impl Area {
     }
 }
 
-/// A text in which `*` stands for any characters. Somebody may have hundreds of them: what stands before the first
-/// star tells most other texts apart at once.
+/// A glob in which `*` matches any characters. A user can have hundreds, so the literal prefix is
+/// compared first to reject most strings quickly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Starred {
     text: Box<str>,
-    /// Bytes before the first star.
+    /// Length in bytes of the prefix before the first `*`.
     stem: usize,
 }
 
@@ -197,7 +199,8 @@ impl Starred {
             return true;
         }
         let stem = self.text.as_bytes().get(..self.stem).unwrap_or_default();
-        // One caller's stems mostly begin alike: their last bytes tell them apart without a call.
+        // A user's prefixes tend to start alike, so comparing the last byte first avoids most
+        // calls.
         if text.as_bytes().get(..self.stem).map(<[u8]>::last) != Some(stem.last()) {
             return false;
         }
@@ -214,12 +217,12 @@ impl Starred {
     }
 }
 
-/// Which keys a permission is for.
+/// A parsed permission pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ResourcePattern {
     namespace: Starred,
     group: Starred,
-    /// `None`: any.
+    /// `None` matches every type.
     kind: Option<Kind>,
     name: Starred,
 }
@@ -246,12 +249,12 @@ impl ResourcePattern {
         Some(Self { namespace: namespace.into(), group: group.into(), kind, name: name.into() })
     }
 
-    /// Whether it covers all of its namespace.
+    /// Returns whether the pattern matches everything in its namespace.
     fn is_of_all(&self) -> bool {
         self.group.is_any() && self.kind.is_none() && self.name.is_any()
     }
 
-    /// Whether it covers a key of its namespace and group.
+    /// Returns whether the pattern matches a key's type and name.
     fn covers_name(&self, place: Place<'_>) -> bool {
         self.kind.is_none_or(|kind| kind == place.kind) && self.name.covers(place.name)
     }
@@ -274,29 +277,29 @@ pub(crate) fn is_unmatchable_lock(resource: &str) -> bool {
 
 type Grant = (ResourcePattern, Actions);
 
-/// What is granted in one namespace.
+/// The grants in one namespace.
 #[derive(Debug, Default)]
 struct Space {
     all: Actions,
     groups: BTreeMap<Box<str>, Vec<Grant>>,
-    /// Those whose group has stars.
+    /// Grants with a wildcard in the group.
     others: Vec<Grant>,
 }
 
-/// All that one caller may do.
+/// The effective permissions of a caller.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     is_admin: bool,
     spaces: BTreeMap<Box<str>, Space>,
-    /// Those whose namespace has stars.
+    /// Grants with a wildcard in the namespace.
     others: Vec<Grant>,
     areas: BTreeMap<Area, Actions>,
-    /// What may be done to some key, whichever.
+    /// The actions that are granted on at least one pattern.
     some: Actions,
 }
 
 impl Rights {
-    /// Those of an administrator.
+    /// Returns an administrator's permissions.
     pub(crate) fn all() -> Self {
         Self { is_admin: true, ..Self::default() }
     }
@@ -305,7 +308,7 @@ impl Rights {
         self.is_admin
     }
 
-    /// Adds a permission. What is not understood grants nothing.
+    /// Adds a permission. An invalid pattern grants nothing.
     pub(crate) fn grant(&mut self, resource: &str, actions: &str) {
         if resource == "*" {
             self.grant("*:*:*", actions);
@@ -335,7 +338,7 @@ impl Rights {
         }
     }
 
-    /// Whether this may be done to a key.
+    /// Returns whether an action is granted on a key.
     pub(crate) fn may(&self, action: Action, place: Place<'_>) -> bool {
         if self.is_admin {
             return true;
@@ -379,12 +382,12 @@ impl Rights {
             })
     }
 
-    /// Whether this may be done to some key.
+    /// Returns whether an action is granted on at least one key.
     pub(crate) fn may_some(&self, action: Action) -> bool {
         self.is_admin || self.some.has(action)
     }
 
-    /// Whether this may be done to some key of a namespace.
+    /// Returns whether an action is granted on at least one key of a namespace.
     pub(crate) fn may_some_in(&self, action: Action, namespace: &str) -> bool {
         let has = |grants: &[Grant]| grants.iter().any(|(_, actions)| actions.has(action));
         let in_space = |space: &Space| {
@@ -396,14 +399,14 @@ impl Rights {
             || others.any(|(pattern, _)| pattern.namespace.covers(namespace))
     }
 
-    /// Whether anything may be done in a namespace.
+    /// Returns whether any permission applies to a namespace.
     pub(crate) fn knows(&self, namespace: &str) -> bool {
         self.is_admin
             || self.spaces.contains_key(namespace)
             || self.others.iter().any(|(pattern, _)| pattern.namespace.covers(namespace))
     }
 
-    /// Whether how others work in a namespace may be said.
+    /// Returns whether the administer action is granted on a whole namespace.
     pub(crate) fn administers(&self, namespace: &str) -> bool {
         let has = |(pattern, actions): &Grant| {
             actions.has(Action::Administer)
@@ -415,7 +418,7 @@ impl Rights {
             || self.others.iter().any(has)
     }
 
-    /// Whether this may be done to a part of the cluster.
+    /// Returns whether an action is granted in a cluster area.
     pub(crate) fn may_in(&self, area: Area, action: Action) -> bool {
         self.is_admin || self.areas.get(&area).is_some_and(|actions| actions.has(action))
     }

@@ -1,5 +1,5 @@
-//! Texts that this cluster alone can read: what its state keeps of others' secrets. The key follows from the
-//! cluster's secret, which is in no snapshot and no backup.
+//! Encryption of third-party secrets in the replicated state. The key is derived from the cluster
+//! secret, which is not part of any snapshot or backup.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::hmac;
@@ -11,7 +11,7 @@ fn key(secret: &str) -> Option<RandomizedNonceKey> {
     RandomizedNonceKey::new(&AES_256_GCM, hmac::sign(&key, b"seal").as_ref()).ok()
 }
 
-/// Seals a text. It opens only beside what it is about.
+/// Encrypts `text`. `about` is associated data that decryption must supply again.
 pub(super) fn seal(secret: &str, about: &str, text: &str) -> Option<String> {
     let mut bytes = text.as_bytes().to_vec();
     let nonce = key(secret)?.seal_in_place_append_tag(Aad::from(about.as_bytes()), &mut bytes);
@@ -19,7 +19,7 @@ pub(super) fn seal(secret: &str, about: &str, text: &str) -> Option<String> {
     Some(base64::encoded(&sealed))
 }
 
-/// Opens what was sealed with one of these secrets.
+/// Decrypts a value that was encrypted with one of `secrets`.
 pub(super) fn open(secrets: &[String], about: &str, sealed: &str) -> Option<String> {
     let bytes = base64::decoded(sealed)?;
     let (nonce, sealed) = bytes.split_first_chunk::<NONCE_LEN>()?;

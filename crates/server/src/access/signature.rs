@@ -1,4 +1,5 @@
-//! Requests of operators that are signed with the cluster's secret, which stays where it is.
+//! HMAC signatures for operator requests. They prove knowledge of the cluster secret without
+//! sending it.
 
 use std::collections::HashMap;
 
@@ -9,18 +10,18 @@ use super::tokens::random_id;
 use crate::clock;
 use crate::text::digits::hex;
 
-/// How `Authorization` begins.
+/// The scheme in the `Authorization` header.
 pub(crate) const SCHEME: &str = "Quorate ";
-/// How far the clocks of both ends may be apart, in milliseconds; so long a request counts.
+/// Maximum clock skew in milliseconds, which is also the lifetime of a signature.
 const CLOCKS_MS: u64 = 60_000;
-/// Requests that are remembered, so that none counts twice.
+/// Maximum number of nonces kept for replay protection.
 const REMEMBERED: usize = 100_000;
 
-/// What is signed.
+/// The parts of a request that the signature covers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SignedRequest<'a> {
     pub(crate) method: &'a str,
-    /// With the query.
+    /// The path, including the query.
     pub(crate) path: &'a str,
     pub(crate) body: &'a [u8],
 }
@@ -32,10 +33,10 @@ fn text_of(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<u8> {
     text
 }
 
-/// The value of `Authorization` for a request.
+/// Returns the `Authorization` header value for a request.
 ///
 /// # Errors
-/// There are no random numbers.
+/// The system random number generator failed.
 pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, String> {
     let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
@@ -43,13 +44,13 @@ pub(crate) fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String,
     Ok(format!("{SCHEME}{time_ms}.{nonce}.{}", hex(tag.as_ref())))
 }
 
-/// Signed requests of the last minutes.
+/// The nonces of recently accepted requests, with their timestamps.
 #[derive(Debug, Default)]
 pub(super) struct Signed(Mutex<HashMap<Box<str>, u64>>);
 
 impl Signed {
-    /// Whether a request was signed with this secret, lately, and comes for the first time. `given` is what
-    /// stands behind the scheme.
+    /// Returns whether a signature is valid for `secret`, recent, and not a replay. `given` is the
+    /// header value after the scheme.
     pub(super) fn is_right(&self, secret: &[u8], request: &SignedRequest<'_>, given: &str) -> bool {
         let [time, nonce, tag] = given.split('.').collect::<Vec<_>>()[..] else { return false };
         let Ok(time_ms) = time.parse::<u64>() else { return false };

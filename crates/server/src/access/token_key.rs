@@ -1,5 +1,5 @@
-//! The key with which a Nacos cluster signs tokens, as its own settings have it. Clients that move over go on
-//! with the token that they have. No token is made with it.
+//! The token signing key of a Nacos cluster, in the format of Nacos's settings. It lets migrating
+//! clients keep using their tokens. Quorate never signs with it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,14 +8,14 @@ use std::slice::from_ref;
 use super::tokens::{self, Claims, SigningKey};
 use crate::text::base64;
 
-/// As the reference demands.
+/// Minimum key length, as in Nacos.
 const LEAST_BYTES: usize = 32;
-/// Fewer different ones in a key, and anybody may try them all.
+/// Minimum number of distinct bytes. A key with fewer could be brute-forced.
 const LEAST_DIFFERENT: usize = 8;
-/// Parts of the keys that the reference's code, settings, examples and documents have ever shown, as they are
-/// written there or in plain text. Whoever has read them makes tokens of any user.
+/// Fragments of the keys published in Nacos's code, settings, examples and documentation, either as
+/// written or decoded. A published key allows tokens to be forged for any user.
 const PRINTED: &[&str] = &[
-    // The default up to 2.2.0, in many lengths, and "ThisIsMyCustomSecretKey012345678".
+    // The default key up to 2.2.0, in various lengths, and "ThisIsMyCustomSecretKey012345678".
     "SecretKey0",
     "SecretKeyncnc",
     "1234567890asdfghjklz",
@@ -23,7 +23,7 @@ const PRINTED: &[&str] = &[
     "dPMHMPczVPsIono4LTiMMAQHxiC2qrliX3aCuy0iTL8Nhr80",
 ];
 
-/// See the module.
+/// A validated Nacos signing key.
 #[derive(Clone)]
 pub(crate) struct TokenKey(SigningKey);
 
@@ -34,10 +34,11 @@ impl fmt::Debug for TokenKey {
 }
 
 impl TokenKey {
-    /// Reads the value of `nacos.core.auth.plugin.nacos.token.secret.key`, or the line with it.
+    /// Parses the value of `nacos.core.auth.plugin.nacos.token.secret.key`, or the whole property
+    /// line.
     ///
     /// # Errors
-    /// Why it keeps nobody out.
+    /// The key is malformed, too short or publicly known.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let is_name = |name: &str| {
@@ -51,7 +52,7 @@ impl TokenKey {
         if text.contains(char::is_whitespace) {
             return Err("contains whitespace; the file must contain only the key".to_owned());
         }
-        // Up to 2.1 the reference took what is no Base64 as it is.
+        // Nacos up to 2.1 used a key that is not valid Base64 as raw bytes.
         let key = base64::decoded(text).unwrap_or_else(|| text.as_bytes().to_vec());
         if key.len() < LEAST_BYTES {
             let found = key.len();
@@ -71,10 +72,10 @@ impl TokenKey {
         Ok(Self(key.into()))
     }
 
-    /// Reads a token of that cluster.
+    /// Verifies a token that the Nacos cluster issued.
     ///
     /// # Errors
-    /// The reference's words.
+    /// Nacos's error text for the rejection.
     pub(super) fn read(&self, token: &str, now: u64) -> Result<Claims, &'static str> {
         tokens::read(from_ref(&self.0), token, now)
     }
@@ -84,7 +85,7 @@ impl TokenKey {
 mod tests {
     use super::*;
 
-    /// Every key that the reference's repositories have shown, in any release.
+    /// Covers every key that has appeared in Nacos's repositories, in any release.
     #[test]
     fn keys_that_anybody_can_read_are_refused() {
         for key in [
@@ -116,7 +117,7 @@ mod tests {
         assert!(TokenKey::parse("# the key\nabc").unwrap_err().contains("only the key"));
     }
 
-    /// Tokens of the reference, by the length of their key: made with it.
+    /// Covers both ways in which Nacos reads a key: as Base64 and as raw bytes.
     #[test]
     fn keys_are_read_as_the_reference_reads_them() {
         let key = "bW9yZSB0aGFuIDMyIGJ5dGVzIG9mIGEgY2x1c3RlcidzIG93biBrZXk=";
@@ -127,7 +128,7 @@ mod tests {
             let read = TokenKey::parse(&written).unwrap().read(&token, 9);
             assert_eq!(read, Ok(claims.clone()), "{written}");
         }
-        // No Base64, for its signs.
+        // The punctuation makes this invalid Base64.
         let own = "our-own.key!of:more,than;32(letters)";
         let token = SigningKey::from(own.as_bytes().to_vec()).sign(&claims).unwrap();
         assert_eq!(TokenKey::parse(own).unwrap().read(&token, 9), Ok(claims));

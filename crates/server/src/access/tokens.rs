@@ -1,4 +1,4 @@
-//! Tokens of a login, in the reference's form, and API tokens, which take a password's place.
+//! Login tokens in Nacos's JWT format, and API tokens, which replace passwords.
 
 use aws_lc_rs::{digest, hmac, rand};
 use flate2::Crc;
@@ -7,26 +7,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::digits::hex;
 
-/// What a token of a login says. Others ignore the third field.
+/// The claims of a login token. Nacos ignores `cid`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claims {
-    /// The user.
+    /// The user name.
     pub(super) sub: String,
-    /// Until when it counts, in seconds since 1970.
+    /// Expiry in Unix seconds.
     pub(super) exp: u64,
-    /// The credential that it came from.
+    /// ID of the credential that the user logged in with.
     #[serde(default)]
     pub(super) cid: String,
 }
 
-/// What is said of a token that none of the keys has signed.
+/// The error for a token that none of the keys has signed.
 pub(super) const STRANGE: &str = "Invalid signature";
 
-/// What tokens are signed with.
+/// An HMAC key for login tokens.
 #[derive(Clone)]
 pub(super) struct SigningKey {
     bytes: Vec<u8>,
-    /// Its tokens count no longer than until then, in seconds since 1970.
+    /// Unix time in seconds after which the key's tokens are invalid.
     until: u64,
 }
 
@@ -37,31 +37,33 @@ impl From<Vec<u8>> for SigningKey {
 }
 
 impl SigningKey {
-    /// That of this cluster: nobody can make it of the replicated state alone.
+    /// Derives a key from the cluster secret. The replicated state alone is not enough to compute
+    /// it.
     pub(super) fn derive(secret: &[u8], salt: &str, until: u64) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let tag = hmac::sign(&key, format!("token{salt}").as_bytes());
         Self { bytes: tag.as_ref().to_vec(), until }
     }
 
-    /// Signs a token. The header has no `typ`: the reference knows three texts by heart.
+    /// Signs a token. The header omits `typ`, because Nacos accepts only three exact header
+    /// strings.
     pub(super) fn sign(&self, claims: &Claims) -> Option<String> {
         let header = Header { typ: None, ..Header::new(Algorithm::HS256) };
         jsonwebtoken::encode(&header, claims, &EncodingKey::from_secret(&self.bytes)).ok()
     }
 }
 
-/// Headers that are taken, as they are written.
+/// The accepted JWT headers, Base64-encoded.
 const HEADERS: [(&str, Algorithm); 3] = [
     ("eyJhbGciOiJIUzI1NiJ9", Algorithm::HS256),
     ("eyJhbGciOiJIUzM4NCJ9", Algorithm::HS384),
     ("eyJhbGciOiJIUzUxMiJ9", Algorithm::HS512),
 ];
 
-/// Reads a token of a login that one of these keys has signed.
+/// Verifies a login token against `keys` and returns its claims.
 ///
 /// # Errors
-/// The reference's words.
+/// Nacos's error text for the rejection.
 pub(super) fn read(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims, &'static str> {
     let header = match token.splitn(4, '.').collect::<Vec<_>>()[..] {
         [header, _, _] => header,
@@ -70,7 +72,7 @@ pub(super) fn read(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims,
     let known = HEADERS.iter().find(|(text, _)| *text == header);
     let (_, algorithm) = known.ok_or("unsupported signature algorithm")?;
     let mut rules = Validation::new(*algorithm);
-    // Whether it has ended is looked at here: the last second counts.
+    // Expiry is checked below, because a token is still valid during its last second.
     rules.validate_exp = false;
     rules.validate_aud = false;
     rules.required_spec_claims.clear();
@@ -83,24 +85,24 @@ pub(super) fn read(keys: &[SigningKey], token: &str, now: u64) -> Result<Claims,
     if claims.exp >= now { Ok(claims) } else { Err("token expired!") }
 }
 
-/// How an API token begins: tools that look for secrets in texts know it by that.
+/// Prefix of API tokens, by which secret scanners can recognize them.
 const PREFIX: &str = "qt_";
 const ID_DIGITS: usize = 12;
 const RANDOM_LETTERS: usize = 43;
 const CHECK_LETTERS: usize = 6;
 const LETTERS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// Random letters and digits, each with nearly six bits.
+/// Returns random letters and digits, each with nearly six bits of entropy.
 ///
 /// # Errors
-/// There are no random numbers.
+/// The system random number generator failed.
 pub(crate) fn random_text(length: usize) -> Result<String, String> {
     let mut text = String::with_capacity(length);
     while text.len() < length {
         let mut bytes = [0; 64];
         rand::fill(&mut bytes)
             .map_err(|_| "the system random number generator failed".to_owned())?;
-        // Those past the last multiple of 62 would make some letters more likely.
+        // Discard bytes from 248 (4 × 62) up, which would bias the result.
         let fair = bytes.iter().filter(|byte| **byte < 248);
         let letters = fair.filter_map(|byte| LETTERS.get(usize::from(*byte) % LETTERS.len()));
         text.extend(letters.take(length - text.len()).map(|letter| char::from(*letter)));
@@ -108,7 +110,7 @@ pub(crate) fn random_text(length: usize) -> Result<String, String> {
     Ok(text)
 }
 
-/// A random name of 12 hexadecimal digits.
+/// Returns a random ID of 12 hexadecimal digits.
 ///
 /// # Errors
 /// As [`random_text`].
@@ -118,7 +120,7 @@ pub(crate) fn random_id() -> Result<String, String> {
     Ok(hex(&bytes))
 }
 
-/// What is kept of an API token.
+/// Returns the digest that is stored instead of an API token.
 pub(crate) fn digest_of(token: &str) -> String {
     hex(digest::digest(&digest::SHA256, token.as_bytes()).as_ref())
 }
@@ -135,7 +137,7 @@ fn check_letters(text: &str) -> String {
     letters.collect()
 }
 
-/// A new API token with this id: `qt_<id>_<random><checksum>`.
+/// Generates an API token of the form `qt_<id>_<random><checksum>`.
 ///
 /// # Errors
 /// As [`random_text`].
@@ -144,7 +146,7 @@ pub(crate) fn api_token(id: &str) -> Result<String, String> {
     Ok(format!("{text}{}", check_letters(&text)))
 }
 
-/// The id of an API token, if the text has the form of one.
+/// Returns an API token's ID if its format and checksum are valid.
 pub(super) fn api_token_id(text: &str) -> Option<&str> {
     let (id, rest) = text.strip_prefix(PREFIX)?.split_once('_')?;
     let whole = id.len() == ID_DIGITS && rest.len() == RANDOM_LETTERS + CHECK_LETTERS;
@@ -162,7 +164,7 @@ mod tests {
         Claims { sub: "nacos".to_owned(), exp, cid: String::new() }
     }
 
-    /// A token that the reference made, with a key of 32 bytes.
+    /// The token was issued by Nacos with a 32-byte key.
     #[test]
     fn tokens_have_the_form_of_the_reference() {
         let token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJuYWNvcyIsImV4cCI6NDEwMjQ0NDgwMH0.\

@@ -1,4 +1,5 @@
-//! When credentials were used last at this node: whoever takes them back wants to know who still has one.
+//! Tracks when each credential was last used on this node, so that operators can check before
+//! revoking it.
 
 use std::collections::HashMap;
 
@@ -6,23 +7,24 @@ use parking_lot::Mutex;
 
 use super::Session;
 
-/// Credentials that are remembered. Past them all are forgotten, and found again by their next use.
+/// Maximum number of tracked credentials. At the limit the map is cleared and refills with use.
 const MOST: usize = 100_000;
-/// Uses within so many seconds are one.
+/// Resolution of the recorded times, in seconds.
 const TOGETHER: u64 = 60;
 
-/// See the module. In seconds since 1970.
+/// Last-use times in Unix seconds, by credential ID.
 #[derive(Debug, Default)]
 pub(super) struct Uses(Mutex<HashMap<Box<str>, u64>>);
 
 impl Uses {
-    /// Notes a use. Each request comes here: it is one look at a number, but once a minute.
+    /// Records a use. This runs for every request, but takes the lock only once a minute per
+    /// session.
     pub(super) fn note(&self, session: &Session, now: u64) {
         if session.is_used_since(now.saturating_sub(TOGETHER)) {
             return;
         }
         session.use_at(now);
-        // What an issuer or a directory says of somebody has no id.
+        // OIDC and LDAP credentials have no ID.
         if session.credential.is_empty() || session.credential.starts_with('{') {
             return;
         }
@@ -33,7 +35,7 @@ impl Uses {
         all.insert(session.credential.clone(), now);
     }
 
-    /// All of them, by the ids of credentials.
+    /// Returns the last-use times by credential ID.
     pub(super) fn list(&self) -> HashMap<Box<str>, u64> {
         self.0.lock().clone()
     }

@@ -1,9 +1,9 @@
-//! Logging in by browser, at an issuer. It sends people back with a code, which is changed here for an ID token
-//! (OpenID Connect Core 1.0 §3.1, with PKCE: RFC 7636), and that for a token of this cluster.
+//! Browser login with the OIDC authorization code flow (OpenID Connect Core 1.0 §3.1) and PKCE (RFC
+//! 7636). The code is exchanged for an ID token, and the ID token for a Quorate login token.
 //!
-//! What belongs to a login is kept by the page that begins it, so that any node can end it. All that an
-//! issuer answers is checked. One issuer could have the answer of another pass as its own (RFC 9700 §4.4), so
-//! each answer has to say of whom it is, or comes to an address of its issuer alone.
+//! The console page holds the state of a login, so any node can complete it. Every provider
+//! response is validated. To prevent mix-up attacks (RFC 9700 §4.4), each authorization response
+//! must either identify its issuer or arrive at a redirect URI that is specific to that issuer.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,60 +26,59 @@ use crate::access::{Access, Busy};
 use crate::clock;
 use crate::text::{base64, pairs};
 
-/// Codes that are changed at one time: anybody may come with one.
+/// Maximum number of concurrent code exchanges, which unauthenticated clients can trigger.
 pub(super) const MOST_CHANGED: usize = 16;
-/// How long a person waits for an issuer: longer than it has for what it says of itself.
+/// Timeout for the provider's part of a login. It exceeds the timeout for discovery.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
-/// How long for a name that people read, where nothing else is missing.
+/// Timeout for a UserInfo request that is needed only for the display name.
 const PATIENCE_FOR_NAME: Duration = Duration::from_secs(3);
-/// Where issuers send people back, below the address of the console. That of one issuer has its entry's name
-/// behind it.
+/// Path of the redirect URI. An issuer-specific redirect URI appends the issuer's name.
 const RETURN: &str = "/console/login";
-/// Letters of a random text, with nearly six bits each.
+/// Length of the random values. Each character has nearly six bits of entropy.
 const LETTERS: usize = 43;
 
-/// Where a browser goes to log in, and what its page keeps meanwhile.
+/// The authorization URL, and the state that the console keeps during the login.
 #[derive(Debug, Serialize)]
 pub(crate) struct LoginRedirect {
     address: String,
     kept: LoginTicket,
 }
 
-/// By this a page shows that who comes back is who went.
+/// The state that ties an authorization response to the browser that started the login.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LoginTicket {
-    /// As the entry is called.
+    /// Name of the role mapping.
     issuer: String,
     state: String,
     nonce: String,
     verifier: String,
 }
 
-/// With what an issuer sends a browser back.
+/// The provider's authorization response, with the ticket of its login.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Returned {
     kept: LoginTicket,
     code: String,
     state: String,
-    /// Who says so (RFC 9207); some do not.
+    /// The issuer identifier (RFC 9207). Some providers omit it.
     iss: Option<String>,
 }
 
 impl Returned {
-    /// At which entry it was begun, as the page says.
+    /// Returns the role mapping's name as reported by the console. It is not verified.
     pub(crate) fn issuer(&self) -> &str {
         &self.kept.issuer
     }
 }
 
-/// Why nobody is logged in.
+/// The reason a browser login failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NoLogin {
-    /// The issuer does not do its part.
+    /// The provider is unreachable or its response is invalid.
     Issuer(String),
-    /// It does, and that is not enough.
+    /// The login was denied.
     Refused(String),
     Busy,
 }
@@ -90,7 +89,7 @@ impl From<Busy> for NoLogin {
     }
 }
 
-/// What a code is changed for. Empty: there is none.
+/// A token endpoint response. A missing token is empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct IssuedTokens {
@@ -99,17 +98,18 @@ pub(super) struct IssuedTokens {
     pub(super) refresh_token: String,
 }
 
-/// Somebody whom an issuer has sent back, and whom an entry lets in.
+/// A user whom the provider has authenticated and a role mapping admits.
 pub(crate) struct IssuerLogin {
-    /// As lists show it.
+    /// The user name shown in lists.
     pub(super) name: String,
     pub(super) said: IssuerClaims,
-    /// By what the issuer is asked again; empty: it gave nothing.
+    /// Empty if the provider returned no refresh token.
     pub(super) refresh_token: String,
 }
 
 impl Access {
-    /// Where one can log in by browser: names of entries, each issuer once.
+    /// Returns the names of the role mappings that allow browser login, one per issuer and client
+    /// ID.
     pub(crate) fn login_issuers(&self) -> Vec<String> {
         let mut names: BTreeMap<(String, String), String> = BTreeMap::new();
         for (name, it) in self.entries().into_iter().filter(|(_, it)| it.is_for_login) {
@@ -126,7 +126,7 @@ impl Access {
         })
     }
 
-    /// The issuer of an entry, and all entries for whom it says the same.
+    /// Returns the named role mapping, and all mappings with the same issuer and audience.
     fn login_issuer(&self, name: &str) -> Result<(Issuer, Vec<Issuer>), NoLogin> {
         let all = self.entries();
         let found = all.iter().find(|(known, it)| known == name && it.is_for_login);
@@ -140,14 +140,15 @@ impl Access {
         Ok((issuer, same))
     }
 
-    /// Whether people log in at several issuers.
+    /// Returns whether browser login is enabled for more than one provider.
     fn has_several_issuers(&self) -> bool {
         let all = self.entries();
         let mut urls = all.iter().filter(|(_, it)| it.is_for_login).map(|(_, it)| &it.url);
         urls.next().is_some_and(|first| urls.any(|url| url != first))
     }
 
-    /// Where an issuer sends people back to a console: to the address of all where that is safe.
+    /// Returns the redirect URI: the shared one if a mix-up is impossible, otherwise an
+    /// issuer-specific one.
     fn return_address(&self, console: &str, name: &str, about: &Discovery) -> String {
         if about.authorization_response_iss_parameter_supported || !self.has_several_issuers() {
             format!("{console}{RETURN}")
@@ -156,8 +157,8 @@ impl Access {
         }
     }
 
-    /// Where a browser goes on that has come back with this query: what comes to the address of one issuer is
-    /// of that one. `None`: it has not come from there.
+    /// Maps a request to an issuer-specific redirect URI to the shared one, with `iss` set to that
+    /// issuer. Returns `None` for any other path.
     pub(crate) fn next_address(&self, path: &str, query: &str) -> Option<String> {
         let name = path.strip_prefix(RETURN)?.strip_prefix('/')?;
         let name = pairs::decode(name.as_bytes()).ok()?;
@@ -170,7 +171,7 @@ impl Access {
         Some(format!("{RETURN}?{}", pairs.join("&")))
     }
 
-    /// Begins a login at an issuer for the console at an address.
+    /// Starts a login for the console at the base URL `console`.
     ///
     /// # Errors
     /// [`NoLogin`].
@@ -207,7 +208,7 @@ impl Access {
         Ok(LoginRedirect { address, kept })
     }
 
-    /// Finds out who has come back from an issuer to the console at an address.
+    /// Completes a login for the console at the base URL `console`, and returns the user.
     ///
     /// # Errors
     /// [`NoLogin`].
@@ -228,7 +229,7 @@ impl Access {
         if iss.as_ref().is_some_and(|iss| *iss != issuer.url) {
             return Err(refused("the authorization response is from a different issuer (iss)"));
         }
-        // No user here has a name with a space.
+        // The space keeps this rate limit key distinct from all local user names.
         let guessed = format!("issuer {}", kept.issuer);
         if self.passwords.guesses_too_much(&guessed, from) {
             return Err(refused(
@@ -261,7 +262,7 @@ impl Access {
                 let more = self.issuers.ask_about(&about, &tokens.access_token);
                 match timeout(patience, more).await {
                     Ok(Ok(more)) => said.learn(more).map_err(refused)?,
-                    // Nobody is kept out for want of a name.
+                    // A missing display name must not fail the login.
                     _ if is_enough => {}
                     Ok(Err(why)) => return Err(failed(why)),
                     Err(_) => return Err(late()),
@@ -273,7 +274,7 @@ impl Access {
             timeout(PATIENCE, said).await.unwrap_or_else(|_| Err(late()))?;
         said.check_groups(&entries).map_err(refused)?;
         let said = said.in_brief(&entries, &issuer.audience);
-        // Nothing is kept of who may not come in.
+        // Check the role mappings now, so that nothing is stored for a denied user.
         let session = said.session(&self.node.store().freeze(), u64::MAX).map_err(refused)?;
         if refresh_token.is_empty() && wants_refresh_token(&entries) {
             tracing::warn!(
@@ -299,13 +300,13 @@ impl Access {
             Err(NO_KEY) => {}
             read => return read,
         }
-        // It may sign with another key since it was asked.
+        // The provider may have rotated its keys since the last fetch.
         self.issuers.learn_of(&issuer.url, PATIENCE).await.map_err(|Busy| NO_KEY)?;
         read()
     }
 
-    /// Gives somebody a token of this cluster, and says the name. `login`: by which name the issuer is asked
-    /// again.
+    /// Issues a login token and returns it with the user name. `login` is the ID of the stored
+    /// login if it is revalidated.
     ///
     /// # Errors
     /// [`NoLogin`].

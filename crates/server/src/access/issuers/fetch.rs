@@ -36,27 +36,26 @@ pub(super) enum KeySetError {
     NoUsableKey,
 }
 
-/// What an issuer says of itself. Those of jobs have nowhere to log in.
+/// A provider's discovery document. Providers of workload tokens have no login endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Discovery {
     issuer: String,
     jwks_uri: String,
-    /// Where browsers go.
     pub(super) authorization_endpoint: String,
-    /// Where a code is changed for tokens.
     pub(super) token_endpoint: String,
-    /// Where more is said of a user than in a token; empty: nowhere.
+    /// Empty if the provider has no UserInfo endpoint.
     pub(super) userinfo_endpoint: String,
     pub(super) scopes_supported: Vec<String>,
-    /// How it wants to be shown a client's secret; none: as the standard has it.
+    /// If empty, the default `client_secret_basic` applies.
     pub(super) token_endpoint_auth_methods_supported: Vec<String>,
-    /// Whether each of its answers to browsers says of whom it is (RFC 9207 §3).
+    /// Whether every authorization response includes `iss` (RFC 9207 §3).
     pub(super) authorization_response_iss_parameter_supported: bool,
 }
 
 impl Discovery {
-    /// Whether all that it names is reached over TLS, as the issuer is; one on this machine need not be.
+    /// Returns whether all endpoints use TLS. That is not required of a plain HTTP issuer on
+    /// loopback.
     pub(super) fn is_as_safe_as(&self, issuer: &str) -> bool {
         let is_secure = |url: &str| WebAddress::parse(url).is_ok_and(|place| place.is_secure());
         let named = [

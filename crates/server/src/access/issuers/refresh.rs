@@ -1,5 +1,5 @@
-//! Asking an issuer again about somebody who has logged in there, by the refresh token that it gave (OpenID
-//! Connect Core 1.0 §12): who was removed there, has logged out or left a group is kept out here, too.
+//! Revalidation of OIDC logins with the refresh token (OpenID Connect Core 1.0 §12). A user who is
+//! deleted, logs out or leaves a group at the provider loses access to Quorate too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,22 +18,22 @@ use crate::access::records::{Issuer, Login, RefreshToken};
 use crate::access::tokens::random_id;
 use crate::access::{Access, seal};
 
-/// Questions in a row that an issuer leaves without an answer before it is left alone.
+/// Number of consecutive timeouts after which a provider is skipped.
 const MOST_SILENCES: usize = 3;
 
-/// What an issuer says later of somebody.
+/// The result of revalidating a login.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Later {
-    /// The same. With what it is asked next, if that is something else now.
+    /// The login is still valid. Contains the new refresh token if the provider rotated it.
     Same(Option<RefreshToken>),
-    /// It has taken its word back, and why.
+    /// The login is revoked, for the given reason.
     Over(String),
-    /// Nothing: who was there stays.
+    /// The check failed for the given reason. The login stays valid.
     Silent(String),
 }
 
-/// Questions in a row that issuers have left without an answer, by their URLs. One that is silent is left alone
-/// for the rest of a round: those who came by others do not wait for it.
+/// Consecutive timeouts by issuer URL. An unresponsive provider is skipped for the rest of the
+/// round, so that it does not delay the users of other providers.
 #[derive(Debug, Default)]
 pub(crate) struct Silences(Mutex<BTreeMap<String, usize>>);
 
@@ -53,15 +53,15 @@ impl Silences {
 }
 
 impl IssuerLogin {
-    /// What tells the person from all others.
+    /// Returns the user's stable ID.
     pub(crate) fn person(&self) -> String {
         self.said.person()
     }
 }
 
 impl Access {
-    /// What is to be kept of who has just come in, beside what was kept of that one before; `None`: the
-    /// issuer cannot be asked again.
+    /// Builds the records for a new login, reusing the ID of the user's previous one. Returns
+    /// `None` if the login cannot be revalidated.
     pub(crate) fn login_of(
         &self,
         arrived: &IssuerLogin,
@@ -75,12 +75,12 @@ impl Access {
         Some((login, RefreshToken { sealed }))
     }
 
-    /// How often issuers are asked again.
+    /// Returns the interval between revalidations.
     pub(crate) const fn issuer_ask_every(&self) -> Duration {
         self.settings.issuer_ask_every
     }
 
-    /// Asks an issuer whether somebody may still come in, if it has answered lately.
+    /// Revalidates a login, unless its provider has timed out repeatedly.
     pub(crate) async fn ask_again(
         &self,
         login: &Login,
@@ -93,7 +93,7 @@ impl Access {
         };
         let same = |it: &Issuer| it.url == said.text("iss") && it.audience == said.text("aud");
         let Some((_, issuer)) = self.entries().into_iter().find(|(_, it)| same(it)) else {
-            // Nobody comes in by it.
+            // Without a role mapping the login grants nothing anyway.
             return Later::Same(None);
         };
         if silences.are_enough(&issuer.url) {
@@ -118,7 +118,7 @@ impl Access {
         match still.unwrap_or(Err(ProviderError::Timeout(PATIENCE))) {
             Ok(Some(reason)) => return Later::Over(reason.to_owned()),
             Ok(None) => {}
-            // The refresh token counts, and the next one must not be lost.
+            // The refresh succeeded, so continue: a rotated refresh token must not be lost.
             Err(why) => {
                 tracing::debug!(error = %why, "cannot fetch the user's current OIDC claims")
             }
@@ -153,7 +153,7 @@ impl Access {
         tokens: &IssuedTokens,
     ) -> Result<Option<&'static str>, ProviderError> {
         const CHANGED: &str = "the user's claims have changed since the login";
-        // Some give no other ID token.
+        // Some providers return no ID token on refresh.
         let mut now = if tokens.id_token.is_empty() {
             IssuerClaims(json!({"sub": said.subject()}))
         } else {
@@ -192,7 +192,7 @@ mod tests {
             ("a", true, [false, false]),
             ("a", true, [false, false]),
             ("b", true, [false, false]),
-            // One question of many is lost now and then.
+            // A response resets the count, so occasional timeouts are tolerated.
             ("a", false, [false, false]),
             ("a", true, [false, false]),
             ("a", true, [false, false]),

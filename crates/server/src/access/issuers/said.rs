@@ -1,4 +1,4 @@
-//! What an issuer says of somebody, and what entries make of it.
+//! OIDC token claims, and their mapping to a user name and roles.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -17,23 +17,24 @@ use crate::access::tokens::digest_of;
 use crate::access::{Session, rights_of};
 use crate::text::pattern::covers;
 
-/// What a token says that its issuer has signed. As a text it takes the place of a credential's id, which has
-/// no brace: by it a caller is judged anew when rights change.
+/// The verified claims of a token. Their JSON serves as the session's credential ID, so that the
+/// caller can be reauthorized when permissions change. Local credential IDs never start with a
+/// brace.
 #[derive(Debug, Clone)]
 pub(in crate::access) struct IssuerClaims(pub(super) Value);
 
-/// How somebody is called who has logged in by browser.
+/// The claim that holds the display name after a browser login.
 const CALLED: &str = "quorate:called";
-/// Marks who has logged in by browser, and names the [`Login`] where the issuer is asked again.
+/// The claim that marks a browser login. If the login is revalidated, it holds the [`Login`]'s ID.
 const BY_BROWSER: &str = "quorate:login";
-/// Claims by which people call each other, the best first (OpenID Connect Core 1.0 §5.1). None is anybody's
-/// for good.
+/// Claims that hold a display name, in order of preference (OpenID Connect Core 1.0 §5.1). None of
+/// them is a stable identifier.
 const NAMES: [&str; 3] = ["preferred_username", "email", "name"];
-/// Longest that is shown, in characters.
+/// Maximum length of a display name, in characters.
 const LONGEST_NAME: usize = 64;
 
 impl IssuerClaims {
-    /// Reads what takes the place of a credential's id.
+    /// Parses the claims from a credential ID. Returns `None` for a local credential.
     pub(in crate::access) fn of_credential(id: &str) -> Option<Self> {
         if id.starts_with('{') { serde_json::from_str(id).ok().map(Self) } else { None }
     }
@@ -42,21 +43,21 @@ impl IssuerClaims {
         self.0.to_string()
     }
 
-    /// Until when it counts, in seconds since 1970.
+    /// Returns the expiry in Unix seconds.
     pub(super) fn until(&self) -> u64 {
         let end = self.0.get("exp");
-        // Some write times with a fraction.
+        // Some providers send fractional times.
         let whole = |end: &Value| Some(Duration::try_from_secs_f64(end.as_f64()?).ok()?.as_secs());
         end.map_or(u64::MAX, |end| end.as_u64().or_else(|| whole(end)).unwrap_or_default())
     }
 
-    /// The name of who has it, and the roles that it gives; `None`: no entry fits.
+    /// Returns the user name and roles, or `None` if no role mapping matches.
     pub(super) fn grants<'a>(
         &self,
         issuers: impl Iterator<Item = (&'a str, Issuer)>,
     ) -> Option<(String, BTreeSet<String>)> {
         let mut first = None;
-        // Whoever came by browser stays as long as an entry lets people in so.
+        // A browser login is valid only while a matching role mapping allows browser login.
         let mut is_let_in = self.0.get(BY_BROWSER).is_none();
         let mut roles = BTreeSet::new();
         for (name, issuer) in issuers {
@@ -95,10 +96,11 @@ impl IssuerClaims {
             || top_level.is_some_and(|name| is_keycloak_group() && covers(pattern, name))
     }
 
-    /// Who has it, as the entries are now.
+    /// Creates a session under the current role mappings.
     ///
     /// # Errors
-    /// None fits, or a user of the directory is one of this cluster by now.
+    /// No role mapping matches, the login was revoked, or a local user now has the LDAP user's
+    /// name.
     pub(in crate::access) fn session(
         &self,
         state: &State,
@@ -110,7 +112,7 @@ impl IssuerClaims {
         }
         if let Some(id) = self.0.get(BY_BROWSER).and_then(Value::as_str) {
             let login: Option<Login> = records::read(state, &records::login_cell(&self.person()));
-            // One that is not here yet is on its way from the node that began it.
+            // A missing record is accepted: it may not have replicated to this node yet.
             if login.is_some_and(|login| login.id != id) {
                 return Err("token expired!");
             }
@@ -125,8 +127,9 @@ impl IssuerClaims {
         Ok(Session { user, credential, rights, until, is_whole: false, fault: "", used })
     }
 
-    /// For people, and beside it what tells one from all others: where room is short, that stays. Names of users
-    /// here have no space.
+    /// Builds the user name from the mapping name, the display name and the subject. Only the
+    /// display name is truncated. The result contains a space, so it cannot collide with a local
+    /// user.
     fn name(&self, entry: &str) -> String {
         let subject = self.subject();
         let proven = format!("{entry}  ({subject})").encode_utf16().count();
@@ -142,12 +145,12 @@ impl IssuerClaims {
     }
 }
 
-/// What a login by browser makes of an ID token.
+/// Processing of the ID token in a browser login.
 impl IssuerClaims {
-    /// Checks that it was made for a client, and for one login of it.
+    /// Checks that the ID token was issued for this client and this login request.
     ///
     /// # Errors
-    /// Why not.
+    /// The `sub`, `nonce` or `azp` claim is invalid.
     pub(super) fn belongs(&self, client: &str, nonce: &str) -> Result<(), &'static str> {
         let is_it = |claim: &str, want: &str| self.0.get(claim).is_some_and(|it| it == want);
         if self.subject().is_empty() {
@@ -162,16 +165,16 @@ impl IssuerClaims {
         Ok(())
     }
 
-    /// Whether it says something of all that entries look at.
+    /// Returns whether every claim that the role mappings use is present.
     pub(super) fn has_all(&self, entries: &[Issuer]) -> bool {
         let mut claims = entries.iter().flat_map(|it| it.claims.keys());
         claims.all(|claim| has(&self.0, claim, |_| true))
     }
 
-    /// Adds what the issuer says elsewhere of the same person. What it has signed stays.
+    /// Adds the claims of a UserInfo response. The ID token's claims take precedence.
     ///
     /// # Errors
-    /// It is somebody else.
+    /// The response has a different subject.
     pub(super) fn learn(&mut self, more: Value) -> Result<(), &'static str> {
         if more.get("sub").and_then(Value::as_str) != Some(self.subject()) {
             return Err("the UserInfo response and the ID token have different subjects (sub)");
@@ -184,7 +187,7 @@ impl IssuerClaims {
         Ok(())
     }
 
-    /// How people call the person.
+    /// Returns the display name.
     pub(super) fn called(&self) -> Option<&str> {
         let mut names = NAMES.iter().filter_map(|name| self.0.get(*name)?.as_str());
         names.find(|name| {
@@ -193,7 +196,8 @@ impl IssuerClaims {
         })
     }
 
-    /// What entries look at, and how people call the person: it goes with each request.
+    /// Keeps only the identity, the display name and the claim values that the role mappings match,
+    /// because the result is sent with every request.
     pub(super) fn in_brief(&self, entries: &[Issuer], audience: &str) -> Self {
         let (subject, mut brief) = (self.subject(), Map::new());
         for (claim, want) in entries.iter().flat_map(|it| &it.claims) {
@@ -224,19 +228,19 @@ impl IssuerClaims {
     }
 }
 
-/// What an issuer is asked again.
+/// Revalidation of a login.
 impl IssuerClaims {
-    /// What tells a person who has logged in by browser from all others.
+    /// Returns the user's stable ID, a digest of the issuer, audience and subject.
     pub(in crate::access) fn person(&self) -> String {
         digest_of(&["iss", "aud", "sub"].map(|claim| self.text(claim)).join("\u{2}"))
     }
 
-    /// A claim that is one text.
+    /// Returns a string claim, or an empty string.
     pub(super) fn text(&self, claim: &str) -> &str {
         self.0.get(claim).and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// The same, with the name of a [`Login`].
+    /// Returns a copy that carries the ID of a [`Login`].
     pub(super) fn with_login(&self, id: &str) -> Self {
         let mut said = self.0.clone();
         if let Value::Object(said) = &mut said {
@@ -245,7 +249,7 @@ impl IssuerClaims {
         Self(said)
     }
 
-    /// What entries have found in it: names of claims, and a text of each.
+    /// Returns the claim names and values that role mappings matched at login.
     fn found(&self) -> impl Iterator<Item = (&str, &str)> {
         let lists = self.0.as_object().into_iter().flatten();
         let lists = lists.filter_map(|(claim, texts)| Some((&**claim, texts.as_array()?)));
@@ -254,24 +258,26 @@ impl IssuerClaims {
         })
     }
 
-    /// Whether something is said of all that entries have found in this.
+    /// Returns whether `now` contains every claim that was matched at login.
     pub(super) fn is_answered_by(&self, now: &Self) -> bool {
         self.found().all(|(claim, _)| has(&now.0, claim, |_| true))
     }
 
-    /// Whether all that entries have found in this is so now.
+    /// Returns whether `now` still has every claim value that was matched at login.
     pub(super) fn still_holds(&self, now: &Self) -> bool {
         self.found().all(|(claim, text)| has(&now.0, claim, |it| it == text))
     }
 }
 
-/// Whether a letter is not seen, or changes how others are: one name could look like another.
+/// Returns whether a character is invisible or changes the text direction, which could be used to
+/// spoof a name.
 fn is_hidden(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
 }
 
-/// Whether a claim, or one of several in a list, is as wanted. Dots lead into objects: `realm_access.roles`.
+/// Returns whether a claim, or an element of a list claim, satisfies `fits`. Dots select nested
+/// fields, as in `realm_access.roles`.
 pub(super) fn has(claims: &Value, name: &str, fits: impl Fn(&str) -> bool + Copy) -> bool {
     fn fit(value: &Value, fits: impl Fn(&str) -> bool + Copy) -> bool {
         match value {

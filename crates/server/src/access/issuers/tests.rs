@@ -1,5 +1,4 @@
-//! What is kept of issuers' keys, and what their tokens grant. The tokens themselves are tried in
-//! `tests/cluster/issuers.rs`.
+//! Tests of the key cache and of role mapping. `tests/cluster/issuers.rs` tests real tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,7 @@ fn issuers() -> Issuers {
     Issuers::new(Arc::default(), Counter::default())
 }
 
-/// Of RFC 7517 A.1, under these names, and one that is for nothing here.
+/// Parses a key set with the key from RFC 7517 A.1 under each of `names`, plus unusable keys.
 fn keys(names: &[&str]) -> Keys {
     let (x, y) = (
         "MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4",
@@ -47,12 +46,12 @@ fn keys_are_fetched_once_a_minute_and_kept_for_a_day() {
     take(Ok(keys(&["a"])), second);
     let known = ["a", "b", "secret", "other", "long", "new"].map(|id| knows(id, second));
     assert_eq!(known, [true, false, false, false, false, false]);
-    // It signs with another key from now on.
+    // The provider rotates its key.
     assert!(!want(minute), "the last fetch was less than a minute ago");
     assert!(want(second + minute));
     take(Ok(keys(&["b"])), second + minute);
     assert_eq!([knows("a", minute * 2), knows("b", minute * 2)], [false, true]);
-    // It is away. Its keys are wanted again while they are used, and count for a day.
+    // The provider is down. Using a key triggers a refresh, and the key stays valid for a day.
     let hour = minute * 61;
     assert!(knows("b", hour + second * 2));
     assert_eq!(issuers.begin().collect::<Vec<_>>(), [URL.into()]);
@@ -180,7 +179,7 @@ fn a_login_by_browser_takes_along_what_entries_look_at() {
     let with_more = entry(&[("groups", "ops-*"), ("email", "*")]);
     assert_eq!(granted(&[with_more]), None, "a new claim requires a new login");
 
-    // What is proven stays whole, whatever somebody is called.
+    // A long display name is truncated, but the subject is not.
     let subject = "7".repeat(70);
     let long = IssuerClaims(json!({"iss": URL, "sub": subject, "name": "\u{1f600}".repeat(64)}));
     let (name, _) =

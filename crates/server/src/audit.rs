@@ -1,6 +1,7 @@
-//! The audit log: who did what. Logins, refusals and what operators do stand in files of the node that was
-//! asked; changes of the rights in the state that the cluster agrees upon, in the same write as the change
-//! ([`trail`]). Both are chains ([`chain`]), and the cluster remembers how far that of each node has come.
+//! The audit log. Logins, denials and operator actions are written to files on the node that
+//! handled the request. Access control changes are written to the replicated state, in the same
+//! transaction as the change ([`trail`]). Both logs are hash chains ([`chain`]), and each node
+//! replicates a checkpoint of its chain.
 
 pub(crate) mod chain;
 pub(crate) mod files;
@@ -17,41 +18,41 @@ use self::chain::Link;
 use self::writer::{Writer, WriterTask};
 use crate::clock;
 
-/// Events that may wait to be written; more are lost, and counted.
+/// Capacity of the event queue. Further events are dropped and counted.
 const WAITING: usize = 4096;
-/// Characters that are kept of a text that clients choose.
+/// Maximum stored length of a client-supplied string, in characters.
 const LONGEST_TEXT: usize = 300;
 
-/// Who did something.
+/// The originator of an event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Actor {
-    /// Empty: nobody who is known.
+    /// Empty for an unauthenticated caller.
     pub(crate) user: String,
-    /// Id of the credential or API token that proved it.
+    /// ID of the password or API token that was used.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) credential: String,
     pub(crate) address: String,
-    /// What the client calls itself.
+    /// The client's self-reported name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) client: String,
 }
 
-/// How it ended.
+/// The result of an audited action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Outcome {
     #[default]
     Done,
     Refused,
-    /// It was done, and will be refused when rights count.
+    /// The action was allowed, but would be denied in enforce mode.
     Observed,
     Failed,
-    /// Nobody waited for its end: it may have been done.
+    /// The request was canceled, so the outcome is unknown.
     Unfinished,
 }
 
-/// Something that was done, or was to be. Never a content, password, token or query.
+/// An attempted action. It never contains config content, a password, a token or a query string.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AuditEvent {
@@ -63,7 +64,7 @@ pub(crate) struct AuditEvent {
 }
 
 impl AuditEvent {
-    /// Cuts what clients choose.
+    /// Truncates the client-supplied strings.
     pub(crate) fn short(mut self) -> Self {
         let Self {
             actor: Actor { user, credential: _, address, client }, action, resource, ..
@@ -77,26 +78,26 @@ impl AuditEvent {
     }
 }
 
-/// An event in the log.
+/// A stored event.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Record {
-    /// In milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(crate) time_ms: u64,
-    /// Id of the node that was asked.
+    /// ID of the node that handled the request.
     pub(crate) node: String,
     #[serde(flatten)]
     pub(crate) event: AuditEvent,
-    /// How many equal ones within a minute it stands for.
+    /// Number of identical events within a minute that the record represents.
     pub(crate) count: u64,
 }
 
-/// What is looked for.
+/// The criteria of an audit log query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AuditFilter {
     pub(crate) since_ms: u64,
     pub(crate) user: Option<String>,
-    /// What was refused, or will be.
+    /// Whether to return only requests that were or would be denied.
     pub(crate) is_refused: bool,
 }
 
@@ -109,28 +110,28 @@ impl AuditFilter {
     }
 }
 
-/// How much is kept.
+/// Retention limits of the audit files.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    /// 0: no log is written.
+    /// Maximum number of files. 0 disables the log.
     pub(crate) files: usize,
-    /// Of each.
+    /// Maximum size of each file.
     pub(crate) bytes: u64,
 }
 
-/// This node's files.
+/// Handle to this node's audit files.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
-    /// `None`: there are none.
+    /// `None` if the log is disabled.
     writer: Option<mpsc::Sender<WriterTask>>,
     lost: Counter,
     pub(crate) directory: PathBuf,
-    /// Of this node.
+    /// This node's ID, in hexadecimal.
     pub(crate) node: String,
 }
 
 impl Audit {
-    /// Begins to write; `lost` counts what was not written.
+    /// Starts the writer thread. `lost` counts the dropped events.
     pub(crate) fn open(directory: PathBuf, bounds: Bounds, node: u64, lost: Counter) -> Self {
         let node = format!("{node:016x}");
         let mut audit = Self { writer: None, lost: lost.clone(), directory, node };
@@ -149,7 +150,7 @@ impl Audit {
         audit
     }
 
-    /// Notes an event. Waits for nothing.
+    /// Queues an event without blocking.
     pub(crate) fn note(&self, event: AuditEvent) {
         let Some(writer) = &self.writer else { return };
         if writer.try_send(WriterTask::Event(clock::unix_ms(), event.short())).is_err() {
@@ -157,15 +158,15 @@ impl Audit {
         }
     }
 
-    /// Waits until all that was noted is durable. How far the chain has come; `None`: there is none, or it
-    /// cannot be written.
+    /// Waits until all queued events are durable, and returns the head of the chain. Returns `None`
+    /// if the log is disabled or cannot be synced.
     pub(crate) async fn written(&self) -> Option<Link> {
         let (answer, written) = oneshot::channel();
         self.writer.as_ref()?.send(WriterTask::Sync(answer)).await.ok()?;
         written.await.ok().flatten()
     }
 
-    /// A minute is over: equal events are records of their own again.
+    /// Ends the current one-minute window in which identical events are aggregated.
     pub(crate) async fn minute(&self) {
         if let Some(writer) = &self.writer {
             drop(writer.send(WriterTask::Minute).await);

@@ -1,7 +1,7 @@
-//! Lines that name the one before by its digest: who changes one, adds one or takes one out must write all that
-//! follow anew.
+//! Hash-chained JSON lines. Each line contains the digest of the previous one, so changing, adding
+//! or removing a line requires rewriting all later lines.
 //!
-//! `{"chain":"<SHA-256 of the rest>","after":"<chain of the line before>","number":7,…}`
+//! `{"chain":"<SHA-256 of the rest>","after":"<chain of the previous line>","number":7,…}`
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -12,10 +12,10 @@ use crate::text::digits::hex;
 const HEAD: &str = "{\"chain\":\"";
 const DIGITS: usize = 64;
 
-/// Where a chain has come to.
+/// The head of a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Link {
-    /// Of the last line, from 1; 0: there is none.
+    /// Number of the last line, starting at 1. It is 0 for an empty chain.
     pub(crate) number: u64,
     pub(crate) chain: String,
 }
@@ -28,21 +28,21 @@ struct ChainLine<R> {
     record: R,
 }
 
-/// A line of a chain, without its end, and where the chain has come to with it.
+/// Returns the next line, without a line break, and the new head of the chain.
 pub(crate) fn append(at: &Link, record: &Record) -> (String, Link) {
     let number = at.number + 1;
     let line = ChainLine { after: at.chain.clone(), number, record };
-    // Texts and numbers: JSON has a form for them all.
+    // Serializing strings and integers cannot fail.
     let body = serde_json::to_string(&line).unwrap_or_default();
     let chain = hex(digest(&SHA256, body.as_bytes()).as_ref());
     let rest = body.strip_prefix('{').unwrap_or(&body);
     (format!("{HEAD}{chain}\",{rest}"), Link { number, chain })
 }
 
-/// Reads a line, and checks it against its digest and against the line before.
+/// Parses a line and verifies its digest and its link to the previous line.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The line is malformed, modified or out of sequence.
 pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link), &'static str> {
     const CHANGED: &str = "hash mismatch; the record was modified";
     let (chain, rest) = line
@@ -62,11 +62,11 @@ pub(crate) fn follow(before: Option<&Link>, line: &str) -> Result<(Record, Link)
     }
 }
 
-/// What was found by following a chain.
+/// The result of verifying a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct ChainCheck {
     pub(crate) records: u64,
-    /// The first break, with its place.
+    /// The first error and its location.
     pub(crate) fault: Option<String>,
 }
 

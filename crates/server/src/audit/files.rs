@@ -1,4 +1,4 @@
-//! Reading a node's audit files. They are called by the number of their first record.
+//! Reads a node's audit files. Each file is named after the number of its first record.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -10,12 +10,12 @@ use super::{AuditFilter, Record};
 
 const END: &str = ".jsonl";
 
-/// The file that begins with this record.
+/// Returns the path of the file that starts with record `number`.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number:016}{END}"))
 }
 
-/// All files, the oldest first.
+/// Lists the files, oldest first.
 pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -29,7 +29,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// The same; none when nothing was ever written.
+/// Like [`list`], but treats a missing directory as empty.
 fn list_if_there(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     match list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -37,7 +37,7 @@ fn list_if_there(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     }
 }
 
-/// The whole lines of a file; none when it has gone meanwhile, as the oldest does.
+/// Returns the complete lines of a file, or none if rotation has deleted it.
 fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -46,7 +46,7 @@ fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     Ok(std::iter::from_fn(move || {
         let mut line = Vec::new();
         match file.as_mut()?.read_until(b'\n', &mut line) {
-            // One that is being written has no end yet.
+            // A line without a line break is still being written.
             Ok(_) if line.pop() != Some(b'\n') => None,
             Ok(_) => Some(Ok(String::from_utf8_lossy(&line).into_owned())),
             Err(error) => Some(Err(error)),
@@ -54,7 +54,7 @@ fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     }))
 }
 
-/// The newest records that are wanted, the oldest of them first, and whether there are more. Blocks.
+/// Returns the newest `most` matching records, oldest first, and whether there are more. Blocking.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -67,7 +67,7 @@ pub(crate) fn newest(
     for (_, path) in list_if_there(directory)?.into_iter().rev() {
         let (mut of_file, mut begins_ms) = (VecDeque::new(), None);
         for line in lines(&path)? {
-            // What is damaged is told by who checks the chain.
+            // Skip corrupt lines. `check` reports them.
             let Ok(record) = serde_json::from_str::<Record>(&line?) else { continue };
             begins_ms = begins_ms.or(Some(record.time_ms));
             if wanted.covers(&record) {
@@ -87,7 +87,7 @@ pub(crate) fn newest(
     Ok((found, is_cut))
 }
 
-/// Follows the chain through all files, past what the cluster remembers of it. Blocks.
+/// Verifies the chain across all files and against the replicated checkpoint. Blocking.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -114,7 +114,7 @@ pub(crate) fn check(directory: &Path, remembered: Option<&Link>) -> io::Result<C
             }
             (before, records) = (Some(link), records + 1);
         }
-        // The oldest may have gone meanwhile, and the newest may have been begun just now.
+        // The oldest file may just have been deleted, and the newest may just have been created.
         if records == records_before && begins != newest && path.exists() {
             return broken(records, format!("{name}: all records are missing"));
         }

@@ -1,5 +1,6 @@
-//! The records of who may do what: cells, written together with what they are about. The last link is compared
-//! and set, so that none is missing and none has two that follow.
+//! The replicated audit log of access control changes. Each record is written in the same
+//! transaction as its change. The head is updated by compare-and-set, so the chain has no gaps or
+//! forks.
 
 use bytes::Bytes;
 use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
@@ -8,7 +9,7 @@ use quorate_core::store::State;
 use super::Record;
 use super::chain::{self, ChainCheck, Link};
 
-/// Most records; the oldest goes with the newest.
+/// Maximum number of records. At the limit, each new record evicts the oldest.
 const MOST: u64 = 50_000;
 const RECORDS: &str = "record\u{2}";
 
@@ -20,7 +21,7 @@ fn of_number(number: u64) -> CellKey {
     CellKey::new(Table::Audit, &format!("{RECORDS}{number:016}"))
 }
 
-/// How far the files of a node have come.
+/// Returns the key of a node's checkpoint.
 fn anchor(node: &str) -> CellKey {
     CellKey::new(Table::Audit, &format!("node\u{2}{node}"))
 }
@@ -33,7 +34,7 @@ fn link(state: &State, key: &CellKey) -> Option<Link> {
     serde_json::from_slice(&state.cell(key)?.value).ok()
 }
 
-/// What is to be written with a change.
+/// Returns the writes that append a record.
 pub(crate) fn writes(state: &State, record: &Record) -> Vec<CellWrite> {
     let held = state.cell(&head()).map(|cell| cell.modify_revision);
     let (line, end) = chain::append(&link(state, &head()).unwrap_or_default(), record);
@@ -52,23 +53,23 @@ pub(crate) fn writes(state: &State, record: &Record) -> Vec<CellWrite> {
     writes
 }
 
-/// Remembers how far the files of a node have come.
+/// Returns the write that stores a node's checkpoint.
 pub(crate) fn remember(node: &str, end: &Link) -> CellWrite {
     put(anchor(node), Expected::Any, serde_json::to_vec(end).unwrap_or_default())
 }
 
-/// How far the files of a node had come when that was remembered last.
+/// Returns a node's last replicated checkpoint.
 pub(crate) fn remembered(state: &State, node: &str) -> Option<Link> {
     link(state, &anchor(node))
 }
 
-/// The records, the oldest first.
+/// Returns the records, oldest first.
 pub(crate) fn records(state: &State) -> impl Iterator<Item = Record> {
     let lines = state.cells_under(Table::Audit, RECORDS).map(|(_, cell)| &cell.value);
     lines.filter_map(|line| serde_json::from_slice(line).ok())
 }
 
-/// Follows the chain.
+/// Verifies the chain.
 pub(crate) fn check(state: &State) -> ChainCheck {
     let (mut before, mut records) = (None, 0);
     for (key, cell) in state.cells_under(Table::Audit, RECORDS) {

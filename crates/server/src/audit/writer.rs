@@ -13,31 +13,31 @@ use super::chain::{self, Link};
 use super::{Actor, AuditEvent, Bounds, Outcome, Record, files};
 use crate::clock;
 
-/// Different events of a minute that are told apart.
+/// Maximum number of distinct events per minute. Further events are aggregated.
 const DIFFERENT: usize = 10_000;
-/// Of them, of what was refused: anybody can have that done.
+/// The part of that limit available to denials, which unauthenticated clients can cause.
 const DIFFERENT_REFUSED: usize = 500;
-/// More than the longest line.
+/// Bytes read from the end of a file. It exceeds the maximum line length.
 const TAIL_BYTES: u64 = 64 * 1024;
 
-/// What the thread is told.
+/// A message to the writer thread.
 #[derive(Debug)]
 pub(super) enum WriterTask {
-    /// Something was done at this time, in milliseconds since 1970.
+    /// An event and its Unix time in milliseconds.
     Event(u64, AuditEvent),
-    /// Answers when all before is durable.
+    /// Replies when all earlier events are durable.
     Sync(oneshot::Sender<Option<Link>>),
     Minute,
 }
 
-/// See the module.
+/// The state of the writer thread.
 pub(super) struct Writer {
     log: Log,
     node: String,
     lost: Counter,
-    /// Events of this minute, and how many equal ones have come since the last record of them.
+    /// This minute's events, each with its number of repeats since it was last written.
     seen: HashMap<AuditEvent, u64>,
-    /// How many of them were refused.
+    /// Number of denials in `seen`.
     refused: usize,
     is_failing: bool,
 }
@@ -54,7 +54,7 @@ impl Writer {
                 WriterTask::Event(time_ms, event) => self.note(time_ms, event),
                 WriterTask::Sync(answer) => {
                     self.repeat();
-                    // Who does not wait any more needs no answer.
+                    // The requester may have stopped waiting.
                     drop(answer.send(self.log.sync().ok()));
                 }
                 WriterTask::Minute => {
@@ -71,7 +71,7 @@ impl Writer {
         let has_room =
             self.seen.len() < DIFFERENT && (!is_refused || self.refused < DIFFERENT_REFUSED);
         if !has_room && !self.seen.contains_key(&event) {
-            // Somebody makes them up: they are counted together.
+            // Aggregate the excess, so that a flood of distinct events cannot fill the log.
             event =
                 AuditEvent { actor: Actor::default(), resource: "(others)".to_owned(), ..event };
         }
@@ -84,7 +84,7 @@ impl Writer {
         self.seen.insert(event, 0);
     }
 
-    /// Writes how many equal ones have come.
+    /// Writes the pending repeat counts.
     fn repeat(&mut self) {
         let more: Vec<_> = self
             .seen
@@ -112,12 +112,12 @@ impl Writer {
     }
 }
 
-/// The files.
+/// The rotating set of audit files.
 struct Log {
     directory: PathBuf,
     bounds: Bounds,
     at: Link,
-    /// The last one, and its length.
+    /// The current file and its length.
     file: Option<(File, u64)>,
 }
 
@@ -134,13 +134,13 @@ impl Log {
             file.sync_data()?;
             (file, after) = (self.begin(end.number)?, line.len() as u64);
         }
-        // What was written in part is cut off when it is opened again.
+        // After a failure the file is reopened, which truncates a partial line.
         file.write_all(line.as_bytes())?;
         (self.at, self.file) = (end, Some((file, after)));
         Ok(())
     }
 
-    /// Opens the last file behind its last whole line.
+    /// Opens the newest file and truncates it after its last complete line.
     fn open(&mut self) -> io::Result<(File, u64)> {
         fs::create_dir_all(&self.directory)?;
         let files = files::list(&self.directory)?;
@@ -154,7 +154,7 @@ impl Log {
         file.seek(SeekFrom::Start(length))?;
         self.at = match (last, files.iter().rev().nth(1)) {
             (Some(line), _) => link_of(path, &line)?,
-            // It was begun, and nothing came into it.
+            // The newest file is empty, so continue from the previous one.
             (None, Some((_, before))) => {
                 let (_, line) = tail(&mut File::open(before)?)?;
                 link_of(before, &line.unwrap_or_default())?
@@ -164,7 +164,7 @@ impl Log {
         Ok((file, length))
     }
 
-    /// A new file; the oldest goes.
+    /// Creates a file, and deletes the oldest files beyond the limit.
     fn begin(&self, number: u64) -> io::Result<File> {
         let path = files::path(&self.directory, number);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
@@ -183,8 +183,8 @@ impl Log {
     }
 }
 
-/// Where a chain has come to with its last line. After a damaged one nothing is written: the file is to be
-/// moved away first.
+/// Returns the head of the chain from a file's last line. If that line is corrupt, nothing is
+/// written until an operator moves the file away.
 fn link_of(path: &Path, line: &str) -> io::Result<Link> {
     match serde_json::from_str(line) {
         Ok(link) => Ok(link),
@@ -198,7 +198,7 @@ fn link_of(path: &Path, line: &str) -> io::Result<Link> {
     }
 }
 
-/// How far the whole lines of a file reach, and the last of them.
+/// Returns the length of a file's complete lines, and the last of those lines.
 fn tail(file: &mut File) -> io::Result<(u64, Option<String>)> {
     let length = file.metadata()?.len();
     let start = length.saturating_sub(TAIL_BYTES);
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(files::check(&at, None).unwrap().records, 0);
         log(&at, 2, 1 << 20).append(&record(1, "a")).unwrap();
         let path = files::path(&at, 1);
-        // The machine went down while the next was written.
+        // Simulate a crash in the middle of a write.
         let mut file = OpenOptions::new().append(true).open(&path).unwrap();
         file.write_all(b"{\"chain\":\"half").unwrap();
         assert_eq!(users(&at), ["a"]);
@@ -256,7 +256,7 @@ mod tests {
         assert_eq!(files::list(home.path()).unwrap().len(), 2);
         let before = users(home.path());
         assert!(before.len() < 9 && before.last().unwrap() == "8", "{before:?}");
-        // Begun, and stopped before the first record of it.
+        // Simulate a stop after a file is created but before its first record.
         drop(first.begin(10).unwrap());
         log(home.path(), 3, 500).append(&record(9, "9")).unwrap();
         assert_eq!(files::check(home.path(), None).unwrap().fault, None);
@@ -289,7 +289,7 @@ mod tests {
         assert_eq!(files::check(home.path(), Some(&end)).unwrap().fault, None);
         let path = files::path(home.path(), 1);
         let text = fs::read_to_string(&path).unwrap();
-        // The last ones taken away, and all written anew by somebody who knows how.
+        // Remove the newest records, then the oldest, then rewrite the whole chain.
         fs::write(&path, text.lines().take(1).map(|line| format!("{line}\n")).collect::<String>())
             .unwrap();
         let fault = files::check(home.path(), Some(&end)).unwrap().fault.unwrap();
@@ -325,7 +325,7 @@ mod tests {
         let (found, _) = files::newest(home.path(), &ALL, usize::MAX).unwrap();
         let others = found.iter().filter(|it| it.event.resource == "(others)");
         assert_eq!(others.map(|it| it.count).sum::<u64>(), 2);
-        // Whoever is refused cannot push the others out.
+        // Denials cannot crowd out other events.
         (writer.seen, writer.refused) = Default::default();
         let before = found.len();
         for number in 0..2 * DIFFERENT_REFUSED {

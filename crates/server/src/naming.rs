@@ -1,7 +1,7 @@
-//! What this node does for services beside answering: it checks persistent instances ([`probe`]),
-//! tells subscribers of changes ([`subscribe`], those of 1.x over [`udp`]), remembers the bodies of its
-//! answers ([`info`]), and forgets what was said of instances that went ([`forget`]). Ephemeral
-//! instances of other nodes are kept up by the raft crate (`instances`).
+//! Background work for service discovery: health checks of persistent instances ([`probe`]), change
+//! notifications ([`subscribe`], and [`udp`] for 1.x clients), cached instance lists ([`info`]),
+//! and removal of stale instance overrides ([`forget`]). The raft crate's `instances` module
+//! synchronizes ephemeral instances between nodes.
 
 pub(crate) mod forget;
 pub(crate) mod info;
@@ -31,18 +31,18 @@ use crate::operations::naming::switches::{self, Switches};
 use crate::operations::naming::{NamingError, agreed};
 use crate::operations::news::News;
 
-/// What can be chosen.
+/// The service discovery settings.
 #[derive(Debug, Clone)]
 pub(crate) struct NamingSettings {
-    /// After a push of a service's list, changes wait for so long and go out together.
+    /// Time after a push during which further changes to the service are merged into one push.
     pub(crate) merge_window: Duration,
-    /// How long a write waits for its majority.
+    /// Timeout for a write to commit.
     pub(crate) deadline: Duration,
-    /// Where instances are checked.
+    /// The addresses that health checks may connect to.
     pub(crate) reach: ProbeReach,
 }
 
-/// Shared by all who serve.
+/// The service discovery state that all protocols share.
 #[derive(Debug)]
 pub(crate) struct Naming {
     node: Node,
@@ -52,9 +52,9 @@ pub(crate) struct Naming {
     pub(crate) subscriptions: Subscriptions,
     udp: Arc<Udp>,
     pub(crate) cpu: Cpu,
-    /// For those who watch patterns of services.
+    /// Changed services, for fuzzy watchers.
     pub(crate) feed: KeyFeed<ServiceKey>,
-    /// For pages that wait for news.
+    /// Change events for the console.
     pub(crate) news: Arc<News>,
     switches: Mutex<(Option<Revision>, Arc<Switches>)>,
     is_stopping: AtomicBool,
@@ -63,7 +63,7 @@ pub(crate) struct Naming {
 impl Naming {
     pub(crate) fn new(node: Node, metrics: Arc<Metrics>, settings: NamingSettings) -> Self {
         let news = Arc::new(News::new(node.clone()));
-        // The store alone: the node holds the registry, which holds this.
+        // Capture only the store. The node owns this closure, so capturing it would form a cycle.
         let store = Arc::clone(node.store());
         node.naming()
             .heed(Box::new(move |key, instance| agreed::metadata_of(&store, key, instance)));
@@ -82,7 +82,7 @@ impl Naming {
         }
     }
 
-    /// The switches of this moment: read again only when they were written since.
+    /// Returns the current switches. They are parsed again only after they change.
     pub(crate) fn switches(&self) -> Arc<Switches> {
         let at = self.node.store().written(&switches::CELL);
         let mut held = self.switches.lock();
@@ -92,7 +92,7 @@ impl Naming {
         Arc::clone(&held.1)
     }
 
-    /// Changes a switch at this node alone, until the cluster agrees upon others.
+    /// Overrides a switch on this node until the replicated switches next change.
     pub(crate) fn set_switch_here(&self, entry: &str, value: &str) -> Result<(), NamingError> {
         let mut changed = (*self.switches()).clone();
         changed.set(entry, value)?;
@@ -108,13 +108,13 @@ impl Naming {
         self.node.is_settled()
     }
 
-    /// Waits until lists can be believed: not long after a start.
+    /// Waits until instance lists are reliable, which takes a moment after startup.
     pub(crate) async fn settled(&self, deadline: Instant) {
         self.node.settled(deadline).await;
     }
 
-    /// The process ends: what its connections registered is left to the other nodes, where their
-    /// clients come back to it.
+    /// Prepares for shutdown. Instances registered through this node's connections are retained by
+    /// the other nodes, where their clients reconnect.
     pub(crate) async fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.node.save_instances().await;
@@ -125,7 +125,7 @@ impl Naming {
     }
 }
 
-/// Sets once a second what follows from the switches, and the figures.
+/// Applies the switches and samples the metrics once a second.
 pub(crate) async fn tend(naming: Arc<Naming>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {

@@ -1,5 +1,5 @@
-//! Forgets what operators said of instances that went: the next one at an address may
-//! have nothing to do with the last.
+//! Removes the overrides of instances that no longer exist, because the next instance at the same
+//! address may be unrelated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,16 +14,15 @@ use super::Naming;
 use crate::operations::naming::instances;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// An instance that comes back by then finds what was said of it.
+/// Grace period in which a returning instance keeps its override.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// Since when there is no instance for something that was said, by the cell that keeps it and the
-/// revision that wrote it.
+/// The time since which each override has had no instance, by KV key and modification revision.
 #[derive(Debug, Default)]
 struct Left(BTreeMap<(CellKey, Revision), Instant>);
 
 impl Left {
-    /// Notes which have none now. Gives those that have had none for long.
+    /// Records the overrides that have no instance now, and returns those past the grace period.
     fn note(&mut self, left: Vec<(CellKey, Revision)>, now: Instant) -> Vec<(CellKey, Revision)> {
         let before = std::mem::take(&mut self.0);
         let since = |it: &_| before.get(it).copied().unwrap_or(now);
@@ -33,7 +32,7 @@ impl Left {
     }
 }
 
-/// Runs for as long as the server does. Each service is looked after by one node.
+/// Runs the cleanup until the server stops. Each service is assigned to one node.
 pub(crate) async fn run(naming: Arc<Naming>) {
     let mut left: BTreeMap<ServiceKey, Left> = BTreeMap::new();
     let mut ticks = interval(LOOK_EVERY);
@@ -59,7 +58,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     }
 }
 
-/// The services that this node looks after and of whose instances something is said.
+/// Returns the services that are assigned to this node and have overrides.
 fn mine(naming: &Naming) -> Vec<ServiceKey> {
     let (duties, state) = (naming.node.duties(), naming.node.store().freeze());
     let overlays = state.cells_under(Table::Overlay, "");
@@ -80,7 +79,7 @@ mod tests {
         let cell = |name| (CellKey::new(Table::Overlay, name), Revision(1));
         let (one, other) = (cell("one"), cell("other"));
         assert_eq!(left.note(vec![one.clone(), other.clone()], at(0)), []);
-        // The other came back, and went again.
+        // The second instance returns and disappears again.
         assert_eq!(left.note(vec![one.clone()], at(30)), []);
         let both = vec![one.clone(), other.clone()];
         assert_eq!(left.note(both.clone(), at(59)), []);

@@ -1,5 +1,4 @@
-//! The list of a service's instances as clients read it, written once after
-//! each change and shared by all who ask for the same.
+//! Serialized instance lists. A list is built once per change and shared by identical requests.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -16,32 +15,33 @@ use super::Naming;
 use crate::access::{Allowed, Read};
 use crate::operations::naming::agreed::{Service, look};
 
-/// Bytes of remembered bodies: beyond it all are forgotten.
+/// Maximum total size of the cached bodies. Beyond it the cache is cleared.
 const KEPT_BYTES: usize = 64 << 20;
-/// After this a body is written anew: some clients take a list whose `lastRefTime` is
-/// that of the last one for an old one, and ask again and again.
+/// Maximum age of a cached body. Some clients treat a list with an unchanged `lastRefTime` as stale
+/// and keep requesting it.
 const FRESH: Duration = Duration::from_millis(500);
-/// Bodies of one service: clients ask for few combinations of clusters.
+/// Maximum number of cached bodies per service. Clients use few combinations of clusters.
 const KEPT_OF_SERVICE: usize = 16;
 
-/// Who reads it: each calls the service in its own way.
+/// The format of an instance list, which depends on the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InfoForm {
-    /// `name` with its group, and `groupName`.
+    /// `name` includes the group, and `groupName` is set.
     Http,
-    /// `name` alone, and `groupName`.
+    /// `name` excludes the group, and `groupName` is set.
     Grpc,
-    /// As `Http`, and what releases of 1.x had: `dom`, and `valid` of each instance.
+    /// Like `Http`, plus the 1.x fields: `dom`, and `valid` on each instance.
     Old,
-    /// `name` with its group, no `groupName`; the instances as in `Http`, for clients compare them.
+    /// `name` includes the group, and `groupName` is omitted. The instances match `Http`, because
+    /// clients compare them.
     Udp,
-    /// As `Udp`, the instances as in `Old`.
+    /// Like `Udp`, with the instances of `Old`.
     OldUdp,
-    /// The instances alone.
+    /// Only the array of instances.
     Hosts,
 }
 
-/// An instance as all answers show it.
+/// An instance as it appears in responses.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Host<'a> {
@@ -65,7 +65,7 @@ pub(crate) struct Host<'a> {
     instance_id_generator: Option<&'a str>,
 }
 
-/// Metadata as an object.
+/// Serializes metadata as a JSON object.
 #[derive(Debug)]
 pub(crate) struct Texts<'a>(pub(crate) &'a Metadata);
 
@@ -76,7 +76,7 @@ impl Serialize for Texts<'_> {
 }
 
 impl<'a> Host<'a> {
-    /// `grouped` is the service's name with its group.
+    /// Creates the response form of an instance. `grouped` is the service name including its group.
     pub(crate) fn new(
         instance: &'a Instance,
         key: &ServiceKey,
@@ -120,14 +120,14 @@ struct ServiceInfo<'a> {
     last_ref_time: u64,
     checksum: &'static str,
     all_ips: bool,
-    /// How releases of 2.x called it: some clients cannot do without.
+    /// The Nacos 2.x spelling, which some clients require.
     #[serde(rename = "allIPs", skip_serializing_if = "Option::is_none")]
     all_ips_of_2x: Option<bool>,
     reach_protection_threshold: bool,
     valid: bool,
 }
 
-/// Writes the list of a service.
+/// Serializes a service's instance list.
 fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) -> Bytes {
     let listing = filter.choose(&service.instances, service.threshold());
     let grouped = service.key.grouped();
@@ -157,7 +157,7 @@ fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) 
         reach_protection_threshold: listing.is_protected && !is_pushed,
         valid: true,
     };
-    // Structs of texts and numbers: JSON has a form for them all.
+    // Serializing strings and numbers cannot fail.
     serde_json::to_vec(&info).map(Bytes::from).unwrap_or_default()
 }
 
@@ -165,7 +165,7 @@ fn write(service: &Service, form: InfoForm, filter: &Filter, cache_millis: u64) 
 struct CachedBody {
     form: InfoForm,
     filter: Filter,
-    /// Of the registry, when it was written.
+    /// The registry's change counter when the body was built.
     changed: u64,
     written: Instant,
     cache_millis: u64,
@@ -178,7 +178,7 @@ struct BodyCache {
     bytes: usize,
 }
 
-/// The bodies that were written.
+/// The cache of serialized instance lists.
 #[derive(Debug, Default)]
 pub(crate) struct Bodies(Mutex<BodyCache>);
 
@@ -198,7 +198,7 @@ impl Bodies {
             Some(of_service) => of_service,
             None => bodies.entry(key.clone()).or_default(),
         };
-        // What was written before the last change is of no use to anybody.
+        // Drop the bodies that are outdated or replaced by this one.
         of_service.retain(|old| {
             let is_current =
                 old.changed == kept.changed && (old.form != kept.form || old.filter != kept.filter);
@@ -215,7 +215,7 @@ impl Bodies {
 }
 
 impl Naming {
-    /// The list of a service.
+    /// Returns a service's serialized instance list.
     pub(crate) fn info(
         &self,
         key: &Allowed<Read, ServiceKey>,
@@ -236,7 +236,7 @@ impl Naming {
         }
         let service = look(&self.node, key);
         let body = write(&service, form, filter, cache_millis);
-        // Nothing is kept of what nobody knows: anybody may ask for any name.
+        // Do not cache unknown services, because clients can request arbitrary names.
         if service.exists {
             let (changed, filter, body) = (service.changed, filter.clone(), body.clone());
             let written = Instant::now();

@@ -1,5 +1,5 @@
-//! Checks persistent instances: whether they take connections. Each is checked by one
-//! node; what it finds is written only when it changes, and then all agree upon it.
+//! Health checks of persistent instances. Each instance is checked by one node, which replicates
+//! the result only when it changes.
 
 mod mysql;
 mod schedule;
@@ -29,18 +29,18 @@ use crate::operations::naming::agreed::{self, Checker};
 use crate::operations::naming::health::write_health;
 use crate::operations::naming::switches::Switches;
 
-/// Checks at one time, each with an open file: the others wait for their turn.
+/// Maximum number of concurrent checks, each of which uses a file descriptor.
 const AT_ONCE: usize = 256;
-/// Where few files may be open, one check for so many clients.
+/// Under a low open file limit, one check is allowed per this many client connections.
 const CLIENTS_PER_CHECK: usize = 4;
-/// How often it is looked whose turn it is.
+/// Interval at which due checks are started.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Until it is looked again whether an instance that is not to be checked still is not, in milliseconds.
+/// Delay in milliseconds before an instance without a checker is considered again.
 const UNCHECKED_MS: u64 = 5000;
-/// For a connection, and for an answer on it.
+/// Timeout for connecting, and separately for the response.
 const LIMIT: Duration = Duration::from_millis(500);
 
-/// Checks for as long as the server runs. There is room for so many clients.
+/// Runs health checks until the server stops. `clients` is the client connection limit.
 pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker) {
     let at_once = (clients / CLIENTS_PER_CHECK).clamp(1, AT_ONCE);
     let (schedule, turns) = (Arc::<Mutex<Schedule>>::default(), Arc::new(Semaphore::new(at_once)));
@@ -54,14 +54,14 @@ pub(crate) async fn run(naming: Arc<Naming>, clients: usize, tasks: TaskTracker)
             continue;
         }
         let (all, free) = ((Arc::clone(&naming), Arc::clone(&schedule)), turns.available_permits());
-        // After a change it walks over all persistent instances.
+        // After a change, this scans all persistent instances.
         let found = spawn_blocking(move || {
             let (naming, schedule) = all;
             let (state, duties) = (naming.node.store().freeze(), naming.node.duties());
             schedule.lock().take(&state, duties, Instant::now(), free)
         });
         for (name, service, instance) in found.await.unwrap_or_default() {
-            // Nobody else takes one.
+            // A permit is available, because only this loop acquires them.
             let turn = Arc::clone(&turns).try_acquire_owned();
             let (naming, schedule, switches) =
                 (Arc::clone(&naming), Arc::clone(&schedule), Arc::clone(&switches));
@@ -84,7 +84,7 @@ async fn check(
     let cluster = said.and_then(|mut said| said.clusters.remove(instance.cluster()));
     let cluster = cluster.unwrap_or_default();
     if matches!(cluster.checker, Checker::None) {
-        // It may get another one.
+        // A checker may be configured later.
         schedule.lock().end(name, |probe| probe.pause_ms = UNCHECKED_MS);
         return;
     }
@@ -128,14 +128,14 @@ async fn check(
     if let Err(error) =
         write_health(&naming.node, service, place, is_healthy, naming.deadline()).await
     {
-        // It is found out again by the next check.
+        // The next check will try again.
         tracing::warn!(%service, %error, "cannot store instance health");
     }
 }
 
-/// Where an instance is checked.
+/// The target of a health check.
 struct ProbeTarget<'a> {
-    /// As it was registered.
+    /// The host as it was registered.
     host: &'a str,
     port: u16,
     places: Vec<SocketAddr>,
@@ -154,7 +154,7 @@ async fn connect(place: &ProbeTarget<'_>) -> Result<TcpStream, ProbeResult> {
     }
 }
 
-/// Whether this node, or its system, has too little of something to connect to anybody.
+/// Returns whether an error means that this node, not the instance, is out of resources.
 fn is_own_trouble(error: &std::io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),
@@ -175,7 +175,8 @@ async fn connected(place: TargetOrResult<'_>) -> Result<(ProbeTarget<'_>, TcpStr
     Ok((place, stream))
 }
 
-/// 200 is well; 503, 302 and no answer may pass; anything else is down.
+/// Runs an HTTP check. 200 is healthy. 302, 503 and no response are soft failures, and any other
+/// status is a hard failure.
 async fn http(place: TargetOrResult<'_>, path: &str, headers: &str) -> ProbeResult {
     let (place, stream) = match connected(place).await {
         Ok(connected) => connected,
@@ -188,7 +189,7 @@ async fn http(place: TargetOrResult<'_>, path: &str, headers: &str) -> ProbeResu
         let mut answer = std::pin::pin!(sender.send_request(request(&place, path, headers)?));
         let answer = tokio::select! {
             answer = &mut answer => answer,
-            // Who answers and closes at once has answered.
+            // The server may close the connection right after its response.
             _ = &mut connection => answer.await,
         };
         answer.ok().map(|answer| answer.status().as_u16())
@@ -200,7 +201,7 @@ async fn http(place: TargetOrResult<'_>, path: &str, headers: &str) -> ProbeResu
     }
 }
 
-/// Headers are separated by `|`, their names and values by `:`.
+/// Builds the request. `headers` has the form `name:value|name:value`.
 fn request(
     place: &ProbeTarget<'_>,
     path: &str,
@@ -269,7 +270,7 @@ mod tests {
             ] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 stream.write_all(text.as_bytes()).await.unwrap();
-                // Until the other side has read and left.
+                // Wait until the client has read the response and disconnected.
                 drop(stream.read_to_end(&mut Vec::new()).await);
             }
         };

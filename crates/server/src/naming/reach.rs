@@ -1,5 +1,5 @@
-//! Where checks of instances may connect: their addresses are what clients say, and a check must not be a way
-//! to what only this machine reaches.
+//! Restricts the addresses that health checks connect to. Clients choose instance addresses, so an
+//! unrestricted check would allow server-side request forgery.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -8,18 +8,18 @@ use quorate_core::naming::instance::bare;
 use quorate_raft::types::Member;
 use tokio::net::lookup_host;
 
-/// What was chosen.
+/// The address policy for health checks.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ProbeReach {
-    /// Empty: as follows from the rights.
+    /// The allowed networks. If empty, the policy depends on the auth mode.
     pub(crate) networks: Vec<IpNet>,
-    /// Whether clients of this machine alone reach this node: then its loopback is theirs.
+    /// Whether only local clients can reach this node. If so, loopback targets are allowed.
     pub(crate) is_on_loopback: bool,
-    /// Where this node itself listens.
+    /// The ports that this node listens on.
     pub(crate) own_ports: Vec<u16>,
 }
 
-/// Where clouds hand out credentials beside the link-local addresses.
+/// Cloud metadata endpoints outside the link-local ranges.
 const OF_CLOUDS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
@@ -32,17 +32,17 @@ const fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// Whether this machine has an address: to others no socket can be bound.
+/// Returns whether an address belongs to this host, by trying to bind it.
 fn is_here(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-/// Whether a node listens there, by what the members say of themselves.
+/// Returns whether a cluster member advertises this address.
 async fn is_of_members(place: SocketAddr, members: &[Member]) -> bool {
     let addresses = members.iter().flat_map(|it| [&it.http, &it.grpc, &it.peer]);
     for address in addresses {
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        // Names are looked up for the few instances that have such a port.
+        // Resolve a name only if the port matches, which is rare.
         if port == Some(place.port())
             && let Ok(mut found) = lookup_host(address).await
             && found.any(|it| it.ip().to_canonical() == place.ip().to_canonical())
@@ -54,7 +54,8 @@ async fn is_of_members(place: SocketAddr, members: &[Member]) -> bool {
 }
 
 impl ProbeReach {
-    /// Whether a check may connect there. Where rights do not count, and nothing was chosen, it may anywhere.
+    /// Returns whether a check may connect to an address. Without access control and without
+    /// configured networks, every address is allowed.
     fn allows(&self, ip: IpAddr, do_rights_count: bool) -> bool {
         let ip = ip.to_canonical();
         if !self.networks.is_empty() {
@@ -68,11 +69,11 @@ impl ProbeReach {
         !do_rights_count || !(is_special || is_here)
     }
 
-    /// The addresses of an instance where it may be checked. Where rights count that is never a port of the
-    /// nodes, which know each other, and whom this one would ask in its own name.
+    /// Resolves an instance to the addresses that may be checked. With access control enforced, the
+    /// cluster's own ports are excluded, because nodes trust requests from each other.
     ///
     /// # Errors
-    /// Its name cannot be looked up.
+    /// The host name cannot be resolved.
     pub(super) async fn places(
         &self,
         (host, port): (&str, u16),
@@ -144,7 +145,7 @@ mod tests {
         for (host, port, want) in [
             ("127.0.0.1", 8848, false),
             ("127.0.0.1", 80, true),
-            // Of another machine that port is nobody's here.
+            // The same port on another host is allowed.
             ("192.0.2.9", 8848, true),
             ("10.0.0.1", 7848, false),
             ("::ffff:10.0.0.1", 19848, false),

@@ -1,5 +1,5 @@
-//! Who is told when a service changes, and when: the first change at once, those that follow within
-//! the merge window together at its end.
+//! Service subscriptions and change notifications. The first change is pushed at once. Further
+//! changes within the merge window are pushed together when it ends.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -15,26 +15,26 @@ use crate::access::{Allowed, Read};
 use crate::ask::{Question, ask_and_count};
 use crate::operations::news::Thing;
 
-/// Subscribers of one node.
+/// Maximum number of subscriptions on one node.
 const MOST: usize = 4_000_000;
 
-/// Takes notice of changes. It must not wait: it notes the service and sends its list later.
+/// A receiver of service changes. It must not block: it marks the service and sends the list later.
 pub(crate) trait Listener: Send + Sync {
-    /// A service changed.
+    /// Called after a service has changed.
     fn service_changed(&self, service: &ServiceKey);
 }
 
-/// Who subscribed to a service, as it is shown.
+/// A subscriber as it appears in listings.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Subscriber {
-    /// Id of the client.
+    /// The client ID.
     pub(crate) client: String,
     pub(crate) ip: String,
-    /// Where it is told over UDP; 0: it is told otherwise.
+    /// The UDP push port, or 0 for other protocols.
     pub(crate) port: u16,
     pub(crate) agent: String,
     pub(crate) app: String,
-    /// The clusters that it wants.
+    /// The clusters that the client subscribed to.
     pub(crate) clusters: String,
 }
 
@@ -56,12 +56,12 @@ pub(crate) struct Subscriptions(Mutex<All>);
 #[derive(Debug, Default)]
 struct All {
     services: HashMap<ServiceKey, BTreeMap<String, SubscriberEntry>>,
-    /// Over all services.
+    /// Total number of subscriptions.
     subscribers: usize,
 }
 
 impl Subscriptions {
-    /// Subscribes a client: it hears of all changes from here on. False when there are too many.
+    /// Subscribes a client to all later changes. Returns false if the limit is reached.
     pub(crate) fn enter(
         &self,
         service: &ServiceKey,
@@ -79,7 +79,7 @@ impl Subscriptions {
         true
     }
 
-    /// Takes a client out.
+    /// Unsubscribes a client.
     pub(crate) fn leave(&self, service: &ServiceKey, client: &str) {
         let mut all = self.0.lock();
         let Some(of_service) = all.services.get_mut(service) else { return };
@@ -90,19 +90,19 @@ impl Subscriptions {
         all.subscribers -= usize::from(was_there);
     }
 
-    /// Those of one service.
+    /// Returns the subscribers of a service.
     pub(crate) fn of(&self, service: &ServiceKey) -> Vec<Subscriber> {
         let all = self.0.lock();
         let of_service = all.services.get(service).into_iter().flat_map(BTreeMap::values);
         of_service.map(|entered| entered.subscriber.clone()).collect()
     }
 
-    /// The services that somebody subscribed to.
+    /// Returns the services that have subscribers.
     pub(crate) fn services(&self) -> Vec<ServiceKey> {
         self.0.lock().services.keys().cloned().collect()
     }
 
-    /// How many there are.
+    /// Returns the number of subscriptions.
     pub(crate) fn count(&self) -> usize {
         self.0.lock().subscribers
     }
@@ -121,7 +121,8 @@ impl Subscriptions {
     }
 }
 
-/// Who subscribed at this node and, given until when they may say so, at the others; and how many do not say.
+/// Returns a service's subscribers on this node and, if `others_until` is set, on all peers. Also
+/// returns the number of nodes that did not respond.
 pub(crate) async fn everywhere(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
@@ -131,7 +132,7 @@ pub(crate) async fn everywhere(
     let (answers, silent): (Vec<Vec<Subscriber>>, _) =
         ask_and_count(node, question, others_until).await;
     let mut all: Vec<Subscriber> = answers.into_iter().flatten().collect();
-    // One process may subscribe by several connections.
+    // One process may subscribe through several connections.
     let shown = |it: &Subscriber| {
         let Subscriber { client: _, ip, port, agent, app, clusters } = it.clone();
         (ip, port, agent, app, clusters)
@@ -141,7 +142,7 @@ pub(crate) async fn everywhere(
     (all, silent)
 }
 
-/// The services that were told of lately: until when their changes wait.
+/// The merge windows of recently pushed services.
 #[derive(Debug, Default)]
 struct Windows {
     open: BTreeMap<ServiceKey, Instant>,
@@ -149,7 +150,7 @@ struct Windows {
 }
 
 impl Windows {
-    /// Whether a change can be told now; else it waits.
+    /// Returns whether a change can be pushed now. If not, queues it for the end of the window.
     fn admits(&mut self, service: &ServiceKey, now: Instant) -> bool {
         match self.open.get(service).copied().filter(|until| *until > now) {
             Some(until) => {
@@ -173,7 +174,7 @@ impl Windows {
     }
 }
 
-/// Tells subscribers of changes, for as long as the server runs.
+/// Notifies subscribers of changes until the server stops.
 pub(crate) async fn announce(naming: Arc<Naming>) {
     let registry = naming.node.naming();
     let mut windows = Windows::default();
@@ -194,7 +195,7 @@ pub(crate) async fn announce(naming: Arc<Naming>) {
             naming.news.note(Thing::Service(service.clone()));
         }
         let now = Instant::now();
-        // One whose window ends may have changed just now, too: it is told once.
+        // A service whose window ends may also have just changed. The set avoids a double push.
         let mut told: BTreeSet<_> = windows.due(now).into_iter().collect();
         let changed = if changed.any {
             naming.subscriptions.services()
@@ -229,7 +230,7 @@ mod tests {
         Subscriber { client: client.to_owned(), ip, port: 0, agent, app, clusters }
     }
 
-    /// A connection takes its outbox when it is told, and that comes before this lock in the order.
+    /// A notified connection locks its outbox, which precedes this lock in the lock order.
     #[test]
     fn issue_14_listeners_are_told_outside_the_lock() {
         struct Looking(Arc<Subscriptions>, Mutex<Vec<bool>>);

@@ -1,8 +1,8 @@
-//! Changes told over UDP to clients of the 1.x line. They subscribe by asking for a
-//! list with a port of theirs, stay subscribed while they ask again, and acknowledge each datagram.
+//! UDP pushes to Nacos 1.x clients. A client subscribes by including a UDP port in a list request,
+//! stays subscribed by repeating the request, and acknowledges each push.
 //!
-//! Who is told when is decided by [`leases`]; here are the socket and the form of a datagram. There
-//! is no socket before somebody subscribed.
+//! [`leases`] schedules the pushes. This module owns the socket and the packet format. The socket
+//! is opened on the first subscription.
 
 mod agent;
 mod leases;
@@ -28,39 +28,40 @@ use super::info::InfoForm;
 use super::subscribe::{Listener, Subscriber};
 use crate::access::{Allowed, Read};
 
-/// Datagrams from this size on are compressed.
+/// Minimum size of a packet that is compressed.
 const COMPRESSED_BYTES: usize = 1024;
-/// More does not fit into a datagram.
+/// Maximum UDP payload size.
 const MAX_BYTES: usize = 65_507;
-/// Of an acknowledgement; what is longer is none.
+/// Maximum size of an acknowledgment.
 const ACK_BYTES: usize = 1024;
-/// Datagrams sent before acknowledgements are taken in again.
+/// Maximum number of pushes sent before acknowledgments are read again.
 const TURN: usize = 256;
-/// Before the next attempt to open the socket.
+/// Delay between attempts to open the socket.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Who asks for a list and wants to be told of changes.
+/// A client that requests UDP pushes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UdpClient<'a> {
-    /// The other end of its connection.
+    /// The remote address of its HTTP connection.
     pub(crate) peer: IpAddr,
-    /// Where it says that it is (`clientIP`); empty: where its connection comes from.
+    /// Its self-reported address (`clientIP`). If empty, `peer` is used.
     pub(crate) client_ip: &'a str,
-    /// Where it listens (`udpPort`).
+    /// Its UDP port (`udpPort`).
     pub(crate) port: u16,
-    /// `User-Agent`, or if that is empty `Client-Version`.
+    /// `User-Agent`, or `Client-Version` if that is empty.
     pub(crate) agent: &'a str,
-    /// Its application.
+    /// Its application name.
     pub(crate) app: &'a str,
-    /// It reads the lists of releases of 1.x.
+    /// Whether it expects the 1.x list format.
     pub(crate) is_of_1x: bool,
-    /// Where rights count, a connection from this machine may be that of a proxy for anybody.
+    /// Whether access control is enforced. If so, loopback is not trusted, because it may be a
+    /// proxy.
     pub(crate) is_judged: bool,
 }
 
 impl UdpClient<'_> {
-    /// Where it is told. Nobody has datagrams sent to others: the address must be that of its
-    /// connection, unless it is a program on this machine, which could send them itself.
+    /// Returns the push destination. To prevent reflection, it must be the connection's own
+    /// address, unless the client is a local process that could send the packets itself.
     fn address(&self) -> Option<SocketAddr> {
         let peer = self.peer.to_canonical();
         let said = if self.client_ip.is_empty() { Some(peer) } else { self.client_ip.parse().ok() };
@@ -74,15 +75,15 @@ impl UdpClient<'_> {
     }
 }
 
-/// Those who are told over UDP.
+/// The UDP subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Udp {
     leases: Mutex<Leases>,
-    /// There is something to do sooner than thought.
+    /// Wakes the sender when a push becomes due earlier than scheduled.
     sooner: Notify,
 }
 
-/// Listens to a service for one client.
+/// One client's subscription to one service.
 struct UdpListener {
     udp: Arc<Udp>,
     who: Who,
@@ -96,8 +97,8 @@ impl Listener for UdpListener {
 }
 
 impl Naming {
-    /// Subscribes who asks for a list with a port, or keeps it subscribed. False when it is not told:
-    /// its kind takes no datagrams, its address is not its own, or there are too many.
+    /// Creates or renews a UDP subscription. Returns false if pushes are disabled, the client does
+    /// not support them, its address is not allowed, or the subscription limit is reached.
     pub(crate) fn subscribe_udp(
         &self,
         key: &Allowed<Read, ServiceKey>,
@@ -129,12 +130,12 @@ impl Naming {
     }
 }
 
-/// Its id among the subscribers.
+/// Returns the subscriber ID of a UDP client.
 fn client(address: SocketAddr) -> String {
     format!("{address}#true")
 }
 
-/// Tells clients, for as long as the server runs.
+/// Sends pushes and receives acknowledgments until the server stops.
 pub(crate) async fn run(naming: Arc<Naming>) {
     let udp = &naming.udp;
     udp.sooner.notified().await;
@@ -144,7 +145,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         let next = udp.leases.lock().next();
         tokio::select! {
             received = socket.recv_from(&mut buffer) => {
-                // What a client's closed port reports shows here, too.
+                // Ignore errors, which a client's closed port can also cause.
                 if let Ok((length, from)) = received
                     && let Some(id) = buffer.get(..length).and_then(acknowledged)
                     && udp.leases.lock().acknowledged(from, id)
@@ -163,7 +164,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     }
 }
 
-/// Any port of any address will do: clients answer to where a datagram came from.
+/// Binds any port on any address. Clients acknowledge to the packet's source.
 async fn open() -> UdpSocket {
     loop {
         match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
@@ -180,7 +181,7 @@ async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
     match step {
         LeaseStep::Send { id, list } => {
             let filter = Filter { clusters: list.clusters, healthy_only: false };
-            // It has asked for the list itself.
+            // The client was authorized when it requested the list.
             let service = Allowed::by_server(who.service.clone());
             let info = naming.info(&service, list.form, &filter);
             match send(socket, who.address, &info, id).await {
@@ -193,7 +194,7 @@ async fn take(naming: &Naming, socket: &UdpSocket, who: &Who, step: LeaseStep) {
         LeaseStep::GiveUp => {
             naming.metrics.udp.lost.inc();
         }
-        // Who asks again at this very moment is entered again by its next question.
+        // A client that renews at this very moment is subscribed again by its next request.
         LeaseStep::Leave => naming.subscriptions.leave(&who.service, &client(who.address)),
     }
 }
@@ -211,7 +212,7 @@ async fn send(socket: &UdpSocket, to: SocketAddr, info: &[u8], id: u64) -> io::R
 #[serde(rename_all = "camelCase")]
 struct Packet<'a> {
     r#type: &'a str,
-    /// JSON in a text.
+    /// The instance list as a JSON string.
     data: &'a str,
     last_ref_time: u64,
 }
@@ -234,7 +235,7 @@ struct Ack {
     last_ref_time: serde_json::Value,
 }
 
-/// The number of the datagram that a client has taken; it comes back as a text.
+/// Parses an acknowledgment and returns its push ID, which clients send as a string.
 fn acknowledged(text: &[u8]) -> Option<u64> {
     let ack: Ack = serde_json::from_slice(text).ok()?;
     let id = ack.last_ref_time.as_u64().or_else(|| ack.last_ref_time.as_str()?.parse().ok());

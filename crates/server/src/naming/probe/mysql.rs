@@ -1,37 +1,37 @@
-//! Whether a server of MySQL greets. One that is left after its greeting a hundred times blocks the host
-//! that does so (`max_connect_errors`), so the check goes on to a login, as nobody whom the server knows,
-//! and ends in good order. It sends no password: instances are wherever clients say.
+//! Health check that waits for a MySQL server's greeting. MySQL blocks a host after 100 aborted
+//! handshakes (`max_connect_errors`), so the check completes a login as an unknown user and
+//! disconnects cleanly. It never sends a password, because clients choose the instance addresses.
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::{LIMIT, ProbeResult};
 
-/// Who logs in. A refusal is as good as any other end.
+/// The login name. A rejected login also completes the handshake.
 const USER: &[u8] = b"quorate";
-/// Longest packet that is read: greetings have some eighty bytes.
+/// Maximum size of a packet that is read. A greeting has about 80 bytes.
 const MAX_BYTES: usize = 4096;
-/// Packets until a login is decided.
+/// Maximum number of authentication round trips.
 const ROUNDS: usize = 4;
 
-/// First bytes of packets.
+/// Packet types, given by the first payload byte.
 const OK: u8 = 0;
 const SWITCH: u8 = 0xfe;
 const ERROR: u8 = 0xff;
 
-/// Long passwords, the protocol of 4.1 and its way to log in.
+/// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41` and `CLIENT_SECURE_CONNECTION`.
 const CAPABILITIES: u32 = 1 | 0x200 | 0x8000;
-/// The server is told by which method a client logs in.
+/// `CLIENT_PLUGIN_AUTH`: the client names its authentication method.
 const NAMES_METHOD: u32 = 0x8_0000;
 const METHOD: &[u8] = b"mysql_native_password\0";
-/// Longest packet that this side takes, as far as the server is told.
+/// The maximum packet size announced to the server.
 const LONGEST: u32 = 1 << 24;
-/// How texts are written.
+/// The `utf8_general_ci` character set.
 const UTF8: u8 = 33;
-/// The command that ends a connection.
+/// `COM_QUIT`.
 const QUIT: &[u8] = &[1];
 
-/// Asks a server that was just connected to.
+/// Checks a server on a new connection.
 pub(super) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> ProbeResult {
     let mut head = [0; 5];
     match timeout(LIMIT, stream.read_exact(&mut head)).await {
@@ -43,12 +43,12 @@ pub(super) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> P
         return ProbeResult::Down;
     }
     let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
-    // It has greeted, whatever comes of the rest.
+    // The greeting proves that the server is healthy, whatever the login's outcome.
     drop(timeout(LIMIT, log_in(stream, length.saturating_sub(1))).await);
     ProbeResult::Well
 }
 
-/// Reads the rest of a greeting and logs in; `None` when the server has other ideas.
+/// Reads the rest of the greeting and logs in. Returns `None` on an unexpected response.
 async fn log_in(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), rest: usize) -> Option<()> {
     let greeting = body(stream, rest).await?;
     stream.write_all(&packet(1, &response(&greeting)?)?).await.ok()?;
@@ -60,7 +60,7 @@ async fn log_in(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), rest: usize)
         match *said.first()? {
             ERROR => return Some(()),
             OK => return stream.write_all(&packet(0, QUIT)?).await.ok(),
-            // Another method, or more of the same one: nothing is the password of nobody.
+            // Answer a method switch or a request for more data with an empty password.
             SWITCH => stream.write_all(&packet(number.wrapping_add(1), &[])?).await.ok()?,
             _ => stream.write_all(&packet(number.wrapping_add(1), &[0])?).await.ok()?,
         }
@@ -79,10 +79,10 @@ fn packet(number: u8, body: &[u8]) -> Option<Vec<u8>> {
     Some([&[low, middle, high, number][..], body].concat())
 }
 
-/// The answer to a greeting: its version has been read.
+/// Builds the handshake response. `greeting` starts after the protocol version.
 fn response(greeting: &[u8]) -> Option<Vec<u8>> {
-    // The server's name ends with a 0; behind it are the number of the connection, eight bytes of a
-    // challenge, a 0, and the lower half of what the server can do.
+    // The NUL-terminated server version is followed by the connection ID, eight bytes of the
+    // challenge, a NUL, and the lower half of the capability flags.
     let name = greeting.iter().position(|byte| *byte == 0)?;
     let (_, after) = greeting.split_at_checked(name + 1 + 4 + 8 + 1)?;
     let [low_1, low_2, _, _, _, high_1, high_2, ..] = after else { return None };
@@ -91,7 +91,7 @@ fn response(greeting: &[u8]) -> Option<Vec<u8>> {
     let mut response =
         [&does.to_le_bytes()[..], &LONGEST.to_le_bytes(), &[UTF8], &[0; 23]].concat();
     response.extend_from_slice(USER);
-    // The end of the name, and no bytes of an answer to the challenge.
+    // The user name's terminator, and an empty authentication response.
     response.extend_from_slice(&[0, 0]);
     if does & NAMES_METHOD != 0 {
         response.extend_from_slice(METHOD);
@@ -103,7 +103,7 @@ fn response(greeting: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// A greeting of a server of MySQL 8, without its head and its version.
+    /// Returns a MySQL 8 greeting without the packet header and protocol version.
     fn greeting() -> Vec<u8> {
         let mut greeting = b"8.0.36\0".to_vec();
         greeting.extend_from_slice(&[9, 0, 0, 0]);

@@ -1,4 +1,4 @@
-//! When each persistent instance is checked by this node, and what its checks have said.
+//! The schedule and recent results of this node's health checks.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,28 +12,28 @@ use tokio::time::Instant;
 
 use crate::operations::naming::switches::Pace;
 
-/// What a check says.
+/// The result of one health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProbeResult {
     Well,
-    /// Counts: some of these in a row and the instance is unhealthy.
+    /// A soft failure. Several in a row mark the instance unhealthy.
     Ill,
-    /// Nobody is there: it is unhealthy at once.
+    /// A hard failure, which marks the instance unhealthy at once.
     Down,
-    /// This node could not even ask, which says nothing about the instance.
+    /// This node could not run the check, so the instance's health is unknown.
     NotAsked,
 }
 
-/// What is known of the checks of one instance.
+/// The health check state of one instance.
 #[derive(Debug)]
 pub(super) struct Probe {
     due: Instant,
     is_running: bool,
-    /// Answers in a row that agree: good ones above zero.
+    /// Length of the current streak: positive for successes, negative for failures.
     agreed: i64,
-    /// Until the next check, in milliseconds: longer the slower it answers.
+    /// Delay before the next check, in milliseconds. It grows with the response time.
     pub(super) pause_ms: u64,
-    /// That it may not be checked.
+    /// Whether the warning about a disallowed address has been logged.
     pub(super) is_told: bool,
 }
 
@@ -42,7 +42,7 @@ impl Probe {
         Self { due, is_running: false, agreed: 0, pause_ms: 2000, is_told: false }
     }
 
-    /// Notes an answer. `Some` when it makes the instance healthy or not.
+    /// Records a result. Returns the instance's health once the results are conclusive.
     pub(super) fn note(
         &mut self,
         answer: ProbeResult,
@@ -74,18 +74,19 @@ impl Probe {
     }
 }
 
-/// Instances by the names of the cells that keep them.
+/// The health checks of this node, by the instance's KV key.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     probes: HashMap<Arc<str>, Probe>,
-    /// Those that are not being checked, the next one first.
+    /// Instances with no check in flight, ordered by due time.
     waiting: BTreeSet<(Instant, Arc<str>)>,
-    /// What they were read from, and what was this node's then: all are read anew after a change only.
+    /// The KV snapshot and work assignment that the schedule reflects. It is rebuilt when either
+    /// changes.
     read: Option<(CellsSeen, Duties)>,
 }
 
 impl Schedule {
-    /// Takes those whose time has come, who has waited longest first. Each waits again after [`Self::end`].
+    /// Returns the instances that are due, most overdue first. [`Self::end`] schedules each again.
     pub(super) fn take(
         &mut self,
         state: &State,
@@ -106,7 +107,7 @@ impl Schedule {
         {
             let key = CellKey { table: Table::Instance, name };
             let Some(cell) = state.cell(&key) else { continue };
-            // One that cannot be read waits until something has changed.
+            // A malformed record is skipped until the schedule is rebuilt.
             if let (Some(service), Ok(instance)) =
                 (key.service(), serde_json::from_slice(&cell.value))
                 && let Some(probe) = self.probes.get_mut(&key.name)
@@ -118,12 +119,12 @@ impl Schedule {
         taken
     }
 
-    /// While nobody is checked nothing that was read is kept.
+    /// Releases the KV snapshot while health checks are disabled.
     pub(super) fn pause(&mut self) {
         self.read = None;
     }
 
-    /// Those that are gone, or another node's, are forgotten.
+    /// Rebuilds the schedule, dropping instances that were removed or reassigned to another node.
     fn read_anew(&mut self, state: &State, duties: &Duties, now: Instant) {
         let mut before = std::mem::take(&mut self.probes);
         self.waiting.clear();
@@ -139,14 +140,14 @@ impl Schedule {
         }
     }
 
-    /// Ends a check: the next one comes after the probe's pause. `None`: what was checked is gone, or another
-    /// node's.
+    /// Completes a check and schedules the next. Returns `None` if the instance was removed or
+    /// reassigned.
     pub(super) fn end<T>(
         &mut self,
         name: &Arc<str>,
         note: impl FnOnce(&mut Probe) -> T,
     ) -> Option<T> {
-        // One that came back while the last check of its forerunner ran waits already.
+        // An instance that was registered again during the check is already scheduled.
         let probe = self.probes.get_mut(name).filter(|probe| probe.is_running)?;
         let noted = note(probe);
         probe.is_running = false;
@@ -156,8 +157,8 @@ impl Schedule {
     }
 }
 
-/// Until the first check of an instance: 2 s to 7 s, as in the reference. Some register just before they
-/// listen, and not all are to be checked at once.
+/// Returns the delay before an instance's first check: 2 to 7 s, as in Nacos. Some instances
+/// register just before they listen, and the jitter spreads the checks out.
 fn first_after(name: &str) -> Duration {
     let spread = name.bytes().fold(0_u64, |sum, byte| (sum * 31 + u64::from(byte)) % 5000);
     Duration::from_millis(2000 + spread)
@@ -173,7 +174,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes an instance at this port, or removes it.
+    /// Registers or removes the instance with this port.
     fn change(state: &mut State, port: u16, is_there: bool) -> Arc<str> {
         let service = ServiceKey::new("public", "G", "s").unwrap();
         let key = instance_cell(&service, "10.0.0.1", port);

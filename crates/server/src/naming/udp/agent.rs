@@ -1,12 +1,12 @@
-//! Which clients take datagrams: their kind and version, as their `User-Agent` says.
+//! Determines from the `User-Agent` whether a client supports UDP pushes.
 
 use crate::operations::naming::switches::Switches;
 
-/// Whether a client of this name and version takes datagrams, such as `Nacos-Java-Client:v1.4.8`.
+/// Returns whether a client, such as `Nacos-Java-Client:v1.4.8`, supports UDP pushes.
 pub(super) fn takes_datagrams(agent: &str, switches: &Switches) -> bool {
     let kinds = [
         ("Nacos-Java-Client", &switches.push_version_of_java),
-        // The reference asks for the version of its Python client here.
+        // Nacos compares the DNS client with the Python client's minimum version.
         ("Nacos-DNS", &switches.push_version_of_python),
         ("Nacos-C-Client", &switches.push_version_of_c),
         ("vip-client4cpp", &switches.push_version_of_c),
@@ -18,7 +18,7 @@ pub(super) fn takes_datagrams(agent: &str, switches: &Switches) -> bool {
     least.zip(version).is_some_and(|(least, version)| version >= numbers(least))
 }
 
-/// Its first three numbers; what follows a number's digits does not count.
+/// Parses the first three components of a version, ignoring any suffix after the digits.
 fn numbers(version: &str) -> [u32; 3] {
     let mut parts = version.split('.').map(|part| {
         let end = part.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(part.len());

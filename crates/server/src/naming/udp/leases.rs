@@ -1,5 +1,6 @@
-//! When a client is told of a service: soon after it came and after each change, once more without an
-//! acknowledgement, and no longer when it has stopped asking. Time is given, so that tests choose it.
+//! Scheduling of UDP pushes. A client gets a push shortly after it subscribes and after each
+//! change, with one retry if it does not acknowledge. Its lease expires when it stops requesting
+//! the list. The time is a parameter, so that tests can control it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -11,47 +12,47 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::naming::info::InfoForm;
 
-/// Clients and services together.
+/// Maximum number of leases.
 const MOST: usize = 100_000;
-/// Who has not asked for longer is forgotten.
+/// Time without a request after which a lease expires.
 const IDLE: Duration = Duration::from_secs(30);
-/// From the first question to the first datagram.
+/// Delay between the first request and the first push.
 const FIRST: Duration = Duration::from_millis(500);
-/// For an acknowledgement.
+/// Timeout for an acknowledgment.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// One client's interest in one service.
+/// The key of a lease: a client address and a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Who {
     pub(super) address: SocketAddr,
     pub(super) service: ServiceKey,
 }
 
-/// The list that a client asked for.
+/// The list that a client requested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LeasedList {
     pub(super) clusters: Box<str>,
     pub(super) form: InfoForm,
 }
 
-/// What is to be done for a client.
+/// An action that is due for a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LeaseStep {
-    /// Send it what it asked for under this number.
+    /// Push the list with this ID.
     Send { id: u64, list: LeasedList },
-    /// It has not acknowledged two datagrams: there is no third.
+    /// Abandon the push after two unacknowledged attempts.
     GiveUp,
-    /// It has stopped asking.
+    /// The lease has expired.
     Leave,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LeaseStage {
-    /// It knows what there is, as far as can be done.
+    /// The last push was acknowledged or abandoned.
     Told,
-    /// It is to be told.
+    /// A push is pending.
     Due,
-    /// It was told under this number and has not said that it knows.
+    /// The push with this ID awaits an acknowledgment.
     Sent { id: u64, is_last: bool },
 }
 
@@ -60,30 +61,30 @@ struct Lease {
     list: LeasedList,
     asked: Instant,
     stage: LeaseStage,
-    /// When to look at it again: its place in [`Leases::times`].
+    /// Time of the next action, which is the lease's key in [`Leases::times`].
     next: Instant,
 }
 
-/// All of them.
+/// All UDP leases and their timers.
 #[derive(Debug)]
 pub(super) struct Leases {
     leases: BTreeMap<Who, Lease>,
     times: BTreeSet<(Instant, Who)>,
-    /// By address and number. One at most for each lease.
+    /// Unacknowledged pushes by address and ID, at most one per lease.
     sent: HashMap<(SocketAddr, u64), ServiceKey>,
     last_id: u64,
 }
 
 impl Default for Leases {
     fn default() -> Self {
-        // Nanoseconds as in the reference: larger than those of before a restart.
+        // Start at the time in nanoseconds, as Nacos does, so that IDs increase across restarts.
         let last_id = clock::unix_ms().saturating_mul(1_000_000);
         Self { leases: BTreeMap::new(), times: BTreeSet::new(), sent: HashMap::new(), last_id }
     }
 }
 
 impl Leases {
-    /// A client asked for a list. False: there are too many.
+    /// Creates or renews a lease. Returns false if the limit is reached.
     pub(super) fn ask(&mut self, who: &Who, list: LeasedList, now: Instant) -> bool {
         if let Some(lease) = self.leases.get_mut(who) {
             (lease.list, lease.asked) = (list, now);
@@ -99,24 +100,24 @@ impl Leases {
         true
     }
 
-    /// The service has changed.
+    /// Schedules a push after a change to the service.
     pub(super) fn changed(&mut self, who: &Who, now: Instant) {
         self.turn(who, LeaseStage::Due, |_| now);
     }
 
-    /// A client says that it knows what it was told. False: it was not told that.
+    /// Records an acknowledgment. Returns false if no such push is outstanding.
     pub(super) fn acknowledged(&mut self, from: SocketAddr, id: u64) -> bool {
         let Some(service) = self.sent.remove(&(from, id)) else { return false };
         self.turn(&Who { address: from, service }, LeaseStage::Told, |lease| lease.asked + IDLE);
         true
     }
 
-    /// When there is something to do.
+    /// Returns the time of the next action.
     pub(super) fn next(&self) -> Option<Instant> {
         self.times.first().map(|(at, _)| *at)
     }
 
-    /// What there is to do now, one thing at a time.
+    /// Returns the next action that is due, if any.
     pub(super) fn step(&mut self, now: Instant) -> Option<(Who, LeaseStep)> {
         while self.next()? <= now {
             let (_, who) = self.times.pop_first()?;
@@ -154,7 +155,7 @@ impl Leases {
         Some(LeaseStep::Send { id, list })
     }
 
-    /// Brings a lease to another stage. What it was sent before needs no acknowledgement any more.
+    /// Moves a lease to another stage, and stops waiting for any outstanding acknowledgment.
     fn turn(&mut self, who: &Who, stage: LeaseStage, next: impl Fn(&Lease) -> Instant) {
         self.forget_sent(who);
         let Some(lease) = self.leases.get_mut(who) else { return };
@@ -189,7 +190,7 @@ mod tests {
             self.start + Duration::from_millis(ms)
         }
 
-        /// What is to be done at this time; of a datagram its number.
+        /// Returns the actions due at this time. A push is represented by its ID.
         fn steps(&mut self, ms: u64) -> Vec<Result<u64, LeaseStep>> {
             let now = self.at(ms);
             let steps = std::iter::from_fn(|| self.leases.step(now));

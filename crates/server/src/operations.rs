@@ -1,5 +1,5 @@
-//! What clients can do, one function each, whatever the dialect they speak: a typed request in,
-//! a typed answer or a [`Failure`](crate::failure::Failure) out.
+//! The protocol-independent operations. Each is a function that takes a typed request and returns a
+//! typed result or a [`Failure`](crate::failure::Failure).
 
 pub(crate) mod access;
 pub(crate) mod audit;
@@ -33,52 +33,52 @@ pub(crate) mod upkeep;
 pub(crate) mod validation;
 pub(crate) mod waited;
 
-/// A part of a list that begins anywhere in it.
+/// A slice of a list, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListPart<T> {
-    /// Of the whole list.
+    /// Length of the whole list.
     pub(crate) total: usize,
     pub(crate) items: Vec<T>,
-    /// Where the next part begins; `None`: there is none.
+    /// Offset of the next slice, or `None` at the end.
     pub(crate) next: Option<usize>,
 }
 
 impl<T> ListPart<T> {
-    /// So many items behind those that are passed over.
+    /// Selects up to `most` items after skipping `skip`.
     pub(crate) fn of(all: Vec<T>, skip: usize, most: usize) -> Self {
         let (total, end) = (all.len(), skip.saturating_add(most));
         let items = all.into_iter().skip(skip).take(most).collect();
         Self { total, items, next: (end < total).then_some(end) }
     }
 
-    /// The same of what is made of the items.
+    /// Converts each item.
     pub(crate) fn map<U>(self, make: impl FnMut(T) -> U) -> ListPart<U> {
         let Self { total, items, next } = self;
         ListPart { total, items: items.into_iter().map(make).collect(), next }
     }
 }
 
-/// A part of a list.
+/// A numbered page of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Page<T> {
-    /// Of the whole list.
+    /// Length of the whole list.
     pub(crate) total: usize,
-    /// From 1.
+    /// The page number, starting at 1.
     pub(crate) number: usize,
-    /// Most items of a page.
+    /// Maximum number of items per page.
     pub(crate) size: usize,
     pub(crate) items: Vec<T>,
 }
 
 impl<T> Page<T> {
-    /// One page of a list.
+    /// Selects one page of a list.
     pub(crate) fn of(all: Vec<T>, number: usize, size: usize) -> Self {
         let (total, first) = (all.len(), number.saturating_sub(1).saturating_mul(size));
         let items = all.into_iter().skip(first).take(size).collect();
         Self { total, number, size, items }
     }
 
-    /// How many pages the list has.
+    /// Returns the number of pages.
     pub(crate) const fn pages(&self) -> usize {
         self.total.div_ceil(if self.size == 0 { 1 } else { self.size })
     }

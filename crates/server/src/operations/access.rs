@@ -1,5 +1,5 @@
-//! Users, roles, their permissions and API tokens. Each change is one write, done or not as a whole, upon what this
-//! node has read.
+//! Management of users, roles, permissions and API tokens. Each change is one optimistic
+//! transaction.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,17 +21,17 @@ use crate::access::tokens::{api_token, digest_of, random_id};
 use crate::access::{ANONYMOUS, Access, DNS, LONGEST_BYTES};
 use crate::clock;
 
-/// The administrator that the reference makes first.
+/// The name of the first administrator, as in Nacos.
 pub(crate) const FIRST: &str = "nacos";
-/// The role that stands for being an administrator.
+/// Nacos's role name for administrators.
 pub(crate) const ADMIN_ROLE: &str = "ROLE_ADMIN";
-/// Longest name of a user or role, in characters.
+/// Maximum length of a user or role name, in characters.
 const LONGEST_NAME: usize = 64;
-/// Longest resource of a permission, in bytes.
+/// Maximum length of a permission's resource, in bytes.
 pub(super) const LONGEST_RESOURCE: usize = 512;
-/// Longest life of an API token that has an end.
+/// Maximum lifetime of an expiring API token.
 pub(crate) const LONGEST_TOKEN: Duration = Duration::from_hours(366 * 24);
-/// Passwords of one user that count at one time.
+/// Maximum number of passwords that are valid for one user at a time.
 const MOST_PASSWORDS: usize = 4;
 
 pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
@@ -48,7 +48,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), EditError> {
     Ok(())
 }
 
-/// Reserved users have no credentials.
+/// Validates a user name, and rejects the reserved names, which cannot have credentials.
 pub(super) fn check_user_name(name: &str) -> Result<(), EditError> {
     check_name("username", name)?;
     if [ANONYMOUS, DNS, "operator", "cluster-secret"].contains(&name) {
@@ -76,7 +76,7 @@ async fn credential(access: &Access, password: &str) -> Result<Credential, EditE
     Ok(Credential { id, hash: access.hash(password).await?, until_ms: None })
 }
 
-/// Makes a user. Without a password it can only use API tokens.
+/// Creates a user. A user without a password can use only API tokens.
 ///
 /// # Errors
 /// [`EditError`].
@@ -102,7 +102,8 @@ pub(crate) async fn create_user(
     .await
 }
 
-/// Makes the first administrator; false when there is one already. Who has its name is left as it is.
+/// Creates the first administrator. Returns false if an administrator exists. An existing user with
+/// the same name is never modified.
 ///
 /// # Errors
 /// [`EditError`].
@@ -137,13 +138,13 @@ pub(crate) fn has_user(node: &Node, name: &str) -> bool {
     node.store().look(|state| state.cell(&user_cell(name)).is_some())
 }
 
-/// Whether somebody is an administrator.
+/// Returns whether an enabled administrator exists.
 pub(crate) fn has_admin(node: &Node) -> bool {
     is_administered(&node.store().freeze())
 }
 
-/// Gives a user another password, or without one a new API token in its place, which is given back. What
-/// was the password before, and the tokens that were made with it, count on for `overlap`.
+/// Replaces a user's password. If `password` is `None`, generates and returns an API token that
+/// serves as the password. Previous passwords and their login tokens stay valid for `overlap`.
 ///
 /// # Errors
 /// [`EditError`].
@@ -170,7 +171,7 @@ pub(crate) async fn set_password(
         for old in &mut user.credentials {
             old.until_ms = Some(old.until_ms.map_or(until_ms, |until| until.min(until_ms)));
         }
-        // As many as have ever counted at one time: who changes it in a loop does not fill the cell.
+        // Drop the oldest passwords, so that repeated changes cannot grow the record without limit.
         user.credentials.drain(..user.credentials.len().saturating_sub(MOST_PASSWORDS - 1));
         user.credentials.extend(fresh.clone());
         let mut writes = vec![put(key, &user, Some(at))];
@@ -190,7 +191,7 @@ pub(crate) async fn set_password(
     Ok(token.map(|token| token.text))
 }
 
-/// The same write for a limited time.
+/// Sets the lifetime of a write's entry. `None` means that it never expires.
 pub(super) fn lasting(mut write: CellWrite, milliseconds: Option<u64>) -> CellWrite {
     if let Fate::Put { lifetime_ms, .. } = &mut write.fate {
         *lifetime_ms = milliseconds;
@@ -198,7 +199,7 @@ pub(super) fn lasting(mut write: CellWrite, milliseconds: Option<u64>) -> CellWr
     write
 }
 
-/// An API token that nobody has yet.
+/// A generated API token that is not stored yet.
 struct FreshToken {
     id: String,
     text: String,
@@ -211,7 +212,8 @@ impl FreshToken {
         Ok(Self { id, text })
     }
 
-    /// Without an end it is the user's password.
+    /// Returns the write that stores the token. A token without a lifetime serves as the user's
+    /// password.
     fn write(
         &self,
         user: &str,
@@ -224,8 +226,8 @@ impl FreshToken {
     }
 }
 
-/// Disables a user, or lets it in again. The tokens of its logins end for good, API tokens count again later. The
-/// last administrator stays.
+/// Disables or enables a user. Disabling revokes login tokens permanently, while API tokens work
+/// again once the user is enabled. The last administrator cannot be disabled.
 ///
 /// # Errors
 /// [`EditError`].
@@ -245,7 +247,7 @@ pub(crate) async fn set_disabled(
                 "cannot disable admin: {name} is the last enabled administrator"
             ));
         }
-        // Tokens name the credential that they were made with.
+        // Login tokens carry a credential ID, so new IDs revoke them.
         for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
             credential.id.clone_from(id);
         }
@@ -255,7 +257,8 @@ pub(crate) async fn set_disabled(
     .await
 }
 
-/// Removes a user and its API tokens; false: there is none. The last administrator stays.
+/// Deletes a user and the user's API tokens. Returns false if the user does not exist. The last
+/// administrator cannot be deleted.
 ///
 /// # Errors
 /// [`EditError`].
@@ -280,7 +283,7 @@ fn is_last_admin(state: &State, name: &str, user: &User) -> bool {
     user.is_admin && !others.any(|(_, other, _)| other.is_admin && !other.is_disabled)
 }
 
-/// Gives a role to a user.
+/// Binds a role to a user.
 ///
 /// # Errors
 /// [`EditError`].
@@ -297,7 +300,7 @@ pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), E
             return refused(format!("user '{name}' already bound to the role '{role}'!"));
         }
         let mut writes = vec![put(user_cell(name), &user, Some(at))];
-        // It is listed from then on.
+        // Create a missing role, so that it appears in listings.
         if state.cell(&role_cell(role)).is_none() {
             writes.push(put(role_cell(role), &Role::default(), None));
         }
@@ -306,7 +309,8 @@ pub(crate) async fn bind(edit: Edit<'_>, role: &str, name: &str) -> Result<(), E
     .await
 }
 
-/// Takes a role from a user, or removes it with its permissions. False: there was nothing to take.
+/// Unbinds a role from a user or, if `name` is `None`, deletes the role and its permissions.
+/// Returns false if nothing changed.
 ///
 /// # Errors
 /// [`EditError`].
@@ -333,7 +337,8 @@ pub(crate) async fn unbind(
         }
         let cell = held::<Role>(state, &role_cell(role)).filter(|_| name.is_none());
         writes.extend(cell.and_then(|(held, at)| match role {
-            // It would get back what it has at first with the next change of the mode.
+            // Keep the role but empty it. Otherwise the next mode change would restore its
+            // defaults.
             ANONYMOUS if held.permissions.is_empty() => None,
             ANONYMOUS => Some(put(role_cell(role), &Role::default(), Some(at))),
             _ => Some(removed(role_cell(role), at)),
@@ -344,7 +349,7 @@ pub(crate) async fn unbind(
     .await
 }
 
-/// Lets those who have a role do something.
+/// Grants a permission to a role.
 ///
 /// # Errors
 /// [`EditError`].
@@ -385,7 +390,8 @@ pub(crate) async fn grant(
     .await
 }
 
-/// Takes a permission back, by [`Role::remove`] or [`Role::remove_actions`]; false: there is none.
+/// Revokes a permission with [`Role::remove`] or [`Role::remove_actions`]. Returns false if the
+/// role does not have it.
 ///
 /// # Errors
 /// [`EditError`].
@@ -410,7 +416,8 @@ pub(crate) async fn revoke(
     .await
 }
 
-/// Makes an API token for a user, which is shown once. Without an end it is the user's password.
+/// Creates and returns an API token, which cannot be retrieved later. A token without a lifetime
+/// serves as the user's password.
 ///
 /// # Errors
 /// [`EditError`].
@@ -435,7 +442,7 @@ pub(crate) async fn create_token(
     Ok(token.text)
 }
 
-/// Ends an API token; false: there is none.
+/// Revokes an API token. Returns false if it does not exist.
 ///
 /// # Errors
 /// [`EditError`].
@@ -448,7 +455,7 @@ pub(crate) async fn revoke_token(edit: Edit<'_>, id: &str) -> Result<bool, EditE
     .await
 }
 
-/// All users, roles and API tokens of one moment.
+/// A snapshot of all users, roles and API tokens.
 pub(crate) struct AccessRecords {
     pub(crate) mode: Option<Mode>,
     pub(crate) users: Vec<(String, User)>,

@@ -1,6 +1,6 @@
-//! The audit log of all nodes: listed, checked, and how far each has come remembered by the cluster.
+//! Cluster-wide audit log operations: listing, verification and checkpoints.
 //!
-//! [`here`] and [`checked_here`] block.
+//! [`here`] and [`checked_here`] are blocking.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,37 +22,39 @@ use crate::audit::{Actor, Audit, AuditEvent, AuditFilter, Outcome, Record, files
 use crate::clock;
 use crate::failure::{Failure, Subject};
 
-/// Most records of one answer.
+/// Maximum number of records in a response.
 const MOST: usize = 10_000;
-/// Records of the history that are read for one, and their bytes: each keeps a content.
+/// Maximum number and total size of the history entries read for one response. Each includes
+/// content.
 const HISTORY: (usize, usize) = (2000, 64 << 20);
-/// How long other nodes may take.
+/// Timeout for the responses of peers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long an operator may wait for the record of what was done: the node may have left the cluster by it.
+/// Timeout for replicating the record of an operator's action, which may have removed this node
+/// from the cluster.
 const SHARED_WITHIN: Duration = Duration::from_secs(2);
 const MINUTE: Duration = Duration::from_mins(1);
-/// Minutes after which the cluster is told how far the files have come.
+/// Interval between checkpoints, in minutes.
 const REMEMBER_EVERY: u32 = 10;
 
-/// What was found, the oldest first.
+/// The matching audit records, oldest first.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AuditPage {
     records: Vec<Record>,
-    /// Whether there are older ones.
+    /// Whether older records were omitted.
     is_cut: bool,
-    /// Nodes that did not answer.
+    /// Number of nodes that did not respond.
     silent_nodes: usize,
 }
 
-/// What this node's files have.
+/// Returns the matching records in this node's files, and whether there are more.
 pub(crate) fn here(audit: &Audit, wanted: &AuditFilter) -> Result<(Vec<Record>, bool), String> {
     let (found, is_cut) =
         files::newest(&audit.directory, wanted, MOST).map_err(|error| error.to_string())?;
     Ok((found.into(), is_cut))
 }
 
-/// What all nodes have: events, changes of the rights, and what was published and removed.
+/// Merges the events of all nodes, the access control changes and the config history.
 pub(crate) async fn list(node: &Node, wanted: AuditFilter) -> AuditPage {
     let until = Some(Instant::now() + PATIENCE);
     let asked = ask_and_count(node, Question::Audit(wanted.clone()), until);
@@ -81,9 +83,9 @@ pub(crate) async fn list(node: &Node, wanted: AuditFilter) -> AuditPage {
     AuditPage { records, is_cut, silent_nodes }
 }
 
-/// Writes the record of something that was done to the state that all nodes share; false: it may not be there.
+/// Appends an event to the replicated audit log. Returns false if it may not have been written.
 pub(crate) async fn share(node: &Node, audit: &Audit, event: &AuditEvent) -> bool {
-    // Members of earlier releases do not know such records.
+    // Members that run an older release cannot apply these records.
     if node.store().feature_level() < ACCESS_LEVEL {
         return false;
     }
@@ -94,7 +96,7 @@ pub(crate) async fn share(node: &Node, audit: &Audit, event: &AuditEvent) -> boo
         let writes = trail::writes(&node.store().freeze(), &record);
         match propose(node, Subject::Access, Command::WriteCells(writes), until).await {
             Ok(_) => return true,
-            // Another record was written, and this node has it.
+            // Another record was appended first. This node has applied it, so retry.
             Err(Failure::CasMismatch { .. } | Failure::Exists { .. } | Failure::Absent { .. })
                 if Instant::now() < until => {}
             Err(_) => return false,
@@ -102,7 +104,7 @@ pub(crate) async fn share(node: &Node, audit: &Audit, event: &AuditEvent) -> boo
     }
 }
 
-/// Adds what was written of configurations; true when there is more.
+/// Adds config changes from the history. Returns true if the result is incomplete.
 fn of_history(state: &State, wanted: &AuditFilter, into: &mut Vec<Record>) -> bool {
     if wanted.is_refused {
         return false;
@@ -141,7 +143,7 @@ fn of_history(state: &State, wanted: &AuditFilter, into: &mut Vec<Record>) -> bo
     is_cut
 }
 
-/// One node's files.
+/// The verification result for one node's files.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct OfNode {
     pub(crate) node: String,
@@ -149,7 +151,7 @@ pub(crate) struct OfNode {
     pub(crate) checked: ChainCheck,
 }
 
-/// Follows the chain of this node's files.
+/// Verifies this node's audit files.
 pub(crate) fn checked_here(node: &Node, audit: &Audit) -> Result<OfNode, String> {
     let remembered = node.store().look(|state| trail::remembered(state, &audit.node));
     let checked = files::check(&audit.directory, remembered.as_ref());
@@ -157,19 +159,19 @@ pub(crate) fn checked_here(node: &Node, audit: &Audit) -> Result<OfNode, String>
     Ok(OfNode { node: audit.node.clone(), checked })
 }
 
-/// What following all chains has found.
+/// The verification result for the whole cluster.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AllChecked {
     is_whole: bool,
-    /// In the state that all nodes share.
+    /// The result for the replicated log.
     changes: ChainCheck,
-    /// Files of each node.
+    /// The result for each node's files.
     nodes: Vec<OfNode>,
     silent_nodes: usize,
 }
 
-/// Follows the chains of all nodes.
+/// Verifies the replicated log and the files of all nodes.
 pub(crate) async fn check(node: &Node) -> AllChecked {
     let until = Some(Instant::now() + PATIENCE);
     let (nodes, silent_nodes) = ask_and_count(node, Question::CheckAudit, until).await;
@@ -196,10 +198,10 @@ async fn is_whole(node: &Node, audit: &Arc<Audit>) -> bool {
     fault.is_none()
 }
 
-/// Counts the minutes of the log, and has the cluster remember how far it has come.
+/// Ends the aggregation window every minute, and periodically replicates a checkpoint.
 pub(crate) async fn tend(node: Node, audit: Arc<Audit>) {
     let mut minutes = interval(MINUTE);
-    // The first comes at once.
+    // The first tick completes immediately.
     minutes.tick().await;
     let mut told = None;
     for minute in (1..REMEMBER_EVERY).chain([0]).cycle() {
@@ -210,7 +212,8 @@ pub(crate) async fn tend(node: Node, audit: Arc<Audit>) {
         }
         let end = audit.written().await.filter(|end| end.number > 0);
         let Some(end) = end.filter(|end| told.as_ref() != Some(end)) else { continue };
-        // Somebody may have written the files anew while this process did not run: that is not agreed to.
+        // The files may have been rewritten while the process was down, so verify before the first
+        // checkpoint.
         if told.is_none() && !is_whole(&node, &audit).await {
             continue;
         }

@@ -1,6 +1,6 @@
-//! Many configurations at once: an import, a clone, a removal of what was selected. All are checked
-//! before anything is written; up to [`MAX_PARTS`] and [`MOST_BYTES`] are one change, done or not as
-//! a whole, and what is more follows in further ones.
+//! Bulk config changes for import, clone and multi-delete. All items are validated before any is
+//! written. They are then applied in atomic batches of up to [`MAX_PARTS`] items and
+//! [`MOST_BYTES`].
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,15 +15,15 @@ use super::config::propose;
 use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 
-/// Bytes of contents in one change, unless a single one has more.
+/// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MOST_BYTES: usize = 8 * 1024 * 1024;
 
-/// What is done with a configuration that is there already.
+/// The policy for a config that already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Policy {
-    /// It and all that follow are left out.
+    /// Skip that config and all later ones.
     Abort,
-    /// It is left out.
+    /// Skip that config.
     Skip,
     Overwrite,
 }
@@ -37,16 +37,16 @@ impl Policy {
     }
 }
 
-/// What became of them.
+/// The result of a bulk change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct BulkOutcome {
     pub(crate) done: usize,
-    /// Was in the way.
+    /// The existing config that caused an abort.
     pub(crate) failed: Vec<GroupKey>,
     pub(crate) skipped: Vec<GroupKey>,
 }
 
-/// Why not all was done, and how many were.
+/// A bulk change's failure, and the number of items applied before it.
 #[derive(Debug)]
 pub(crate) struct Broken {
     pub(crate) failure: Failure,
@@ -54,7 +54,7 @@ pub(crate) struct Broken {
 }
 
 impl Broken {
-    /// The text for the client.
+    /// Returns the message for the client.
     pub(crate) fn text(&self) -> String {
         let text = self.failure.text().unwrap_or_default();
         if self.done == 0 {
@@ -66,7 +66,7 @@ impl Broken {
 }
 
 impl BulkOutcome {
-    /// Takes out what the policy leaves as it is.
+    /// Removes and records the items that the policy skips.
     fn leave_out(
         &mut self,
         policy: Policy,
@@ -91,7 +91,7 @@ impl BulkOutcome {
     }
 }
 
-/// How many of the first are one change: no configuration twice.
+/// Returns the number of leading items that fit in one batch. A batch never has a key twice.
 fn one_change(items: &VecDeque<ChangeItem>) -> usize {
     let (mut keys, mut bytes) = (BTreeSet::new(), 0);
     for item in items.iter().take(MAX_PARTS) {
@@ -105,10 +105,11 @@ fn one_change(items: &VecDeque<ChangeItem>) -> usize {
     keys.len()
 }
 
-/// Does them all. `next` gives each change its deadline, or `None` when the node stops.
+/// Applies all items. `next` returns the deadline for each batch, or `None` if the node is
+/// stopping.
 ///
 /// # Errors
-/// [`Broken`]: with `done` 0 nothing was written, unless the failure itself says that it may be.
+/// [`Broken`]. If `done` is 0, nothing was written unless the failure reports an unknown outcome.
 pub(crate) async fn change_all(
     node: &Node,
     policy: Policy,
@@ -132,7 +133,7 @@ pub(crate) async fn change_all(
         let command = Command::Changes(batch.clone());
         match propose(node, Subject::Changes(count), command, deadline).await {
             Ok(_) => counted.done += count,
-            // Somebody made one of them meanwhile, and this node has applied it.
+            // A config was created concurrently. This node has applied that, so filter again.
             Err(Failure::Exists { .. }) => {
                 let left = batch.into_iter().chain(items).collect();
                 items = counted.leave_out(policy, left, is_there);

@@ -1,8 +1,8 @@
-//! What namespaces and groups may hold. Nobody is limited until an administrator
-//! says so; from then on it counts for what is published for everybody, not for gray releases.
+//! Quotas for namespaces and groups. There are no limits until an administrator sets them. They
+//! apply to formal configs, not to gray releases.
 //!
-//! Counted at the node that takes a publish, before it is proposed: publishes that are under way at
-//! the same moment may exceed a quota by as many as they are.
+//! The node that receives a publish checks the quota before proposing, so concurrent publishes can
+//! exceed it by their number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,26 +21,26 @@ use super::rewrite::rewrite;
 use crate::access::{Action, Caller};
 use crate::failure::{ExceededCapacity, Failure, Subject};
 
-/// What the cells of capacities begin with.
+/// Key prefix of the capacity records.
 const PREFIX: &str = "capacity\u{2}";
-/// What this node is to have applied before it refuses, and how long it waits for it.
+/// Timeout of the linearizable read that confirms a rejection.
 const NEWEST_WITHIN: Duration = Duration::from_secs(1);
 
-/// What somebody may hold; 0 is the default, which limits nothing.
+/// The limits of a namespace or group. The default, 0, means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Capacity {
-    /// Configurations.
+    /// Maximum number of configs.
     pub(crate) quota: u32,
-    /// Bytes of one content.
+    /// Maximum size of one config's content, in bytes.
     pub(crate) max_size: u32,
-    /// Of what releases before 2.5 put together out of parts: kept for who asks.
+    /// A limit for the aggregated configs of Nacos before 2.5. It is stored but not enforced.
     pub(crate) max_aggr_count: u32,
-    /// As above.
+    /// Stored but not enforced, like `max_aggr_count`.
     pub(crate) max_aggr_size: u32,
 }
 
-/// What is to be set; `None` stays as it is.
+/// An update of a [`Capacity`]. `None` leaves a field unchanged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct CapacityChange {
     pub(crate) quota: Option<u32>,
@@ -49,11 +49,11 @@ pub(crate) struct CapacityChange {
     pub(crate) max_aggr_size: Option<u32>,
 }
 
-/// Whose capacity it is.
+/// The namespace or group that a capacity applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CapacityOwner {
     Namespace(NamespaceId),
-    /// Of the public namespace.
+    /// A group in the public namespace.
     Group(Group),
 }
 
@@ -66,7 +66,7 @@ impl CapacityOwner {
         CellKey::new(Table::Switches, &format!("{PREFIX}{kind}{SEPARATOR}{name}"))
     }
 
-    /// Those that a configuration counts for.
+    /// Returns the namespace and group whose limits apply to a config.
     fn of(key: &GroupKey) -> impl Iterator<Item = Self> {
         let namespace = NamespaceId::parse(key.namespace()).map(Self::Namespace).ok();
         let is_public = key.namespace() == PUBLIC_NAMESPACE;
@@ -95,12 +95,12 @@ pub(crate) fn standing(node: &Node, holder: &CapacityOwner, caller: &Caller) -> 
     (read(&state, holder).unwrap_or_default(), usage)
 }
 
-/// What was set for somebody; `None` when nothing was.
+/// Returns the stored limits, or `None` if none were set.
 fn read(state: &State, holder: &CapacityOwner) -> Option<Capacity> {
     serde_json::from_slice(&state.cell(&holder.cell())?.value).ok()
 }
 
-/// Sets what somebody may hold. What it holds already stays.
+/// Sets the limits of a namespace or group. Existing configs are not affected.
 ///
 /// # Errors
 /// [`Failure`] says whether anything may have been written.
@@ -126,10 +126,10 @@ pub(crate) async fn set(
     set.await.map(drop)
 }
 
-/// One part of a write: a content of so many bytes with its md5, or `None`: it is removed.
+/// A key with the size and MD5 of its new content, or `None` for a deletion.
 pub(crate) type WritePart<'a> = (&'a GroupKey, Option<(usize, Md5)>);
 
-/// The same of an atomic change.
+/// Returns the [`WritePart`]s of an atomic change.
 pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
     let content = |item: &ChangeItem| match item {
         ChangeItem::Publish(publish) => Some((publish.content.len(), publish.md5)),
@@ -138,12 +138,12 @@ pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
     items.iter().map(|item| (item.key(), content(item))).collect()
 }
 
-/// Whether there is room for what one command writes.
+/// Checks that one command's writes stay within the limits.
 ///
 /// # Errors
 /// [`Failure::OverCapacity`].
 pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Failure> {
-    // Mostly nobody is, and this is asked for each publish.
+    // This runs for every publish, and most clusters have no limits.
     let is_limited = |state: &State| {
         state.has_cells() && state.cells_under(Table::Switches, PREFIX).next().is_some()
     };
@@ -151,7 +151,7 @@ pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Fa
         return Ok(());
     }
     let refused = check_in(&node.store().freeze(), parts);
-    // Room may have been made at another node.
+    // Capacity may have just been freed through another node.
     if refused.is_err() && node.read_barrier(Instant::now() + NEWEST_WITHIN).await.is_ok() {
         return check_in(&node.store().freeze(), parts);
     }
@@ -159,12 +159,12 @@ pub(crate) async fn check(node: &Node, parts: &[WritePart<'_>]) -> Result<(), Fa
 }
 
 fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), Failure> {
-    // How many there will be more, and the last part that adds one.
+    // The net number of added configs per owner, and the last part that adds one.
     let mut more: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (number, (key, content)) in (1..).zip(parts) {
         let (held, is_first) = (state.config(key), seen.insert(*key));
-        // What stays as it is takes no more room.
+        // Unchanged content uses no additional capacity.
         if content.is_some_and(|(_, md5)| held.is_some_and(|held| held.md5() == md5)) {
             continue;
         }

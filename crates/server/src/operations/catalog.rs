@@ -1,6 +1,7 @@
-//! The list of configurations in steps: filtered, sorted, with where the next step begins.
+//! The config list with filtering, sorting and cursor pagination. Blocking.
 //!
-//! By name a step costs what it shows; by anything else it looks at all that match. It blocks for so long.
+//! Continuing in key order reads only as far as the page reaches. Any other order scans all
+//! matches.
 
 use std::cmp::Ordering;
 
@@ -13,67 +14,67 @@ use super::search::{Filter, Within};
 use super::waited::IsWaited;
 use crate::access::Caller;
 
-/// What the rows are sorted by; those that are equal in it, by name.
+/// The sort order. Ties are ordered by key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sort {
-    /// Namespace, group, data id.
+    /// Namespace, group and data ID.
     Name,
-    /// Data id, whatever its group.
+    /// Data ID, across groups.
     DataId,
-    /// When it was written last.
+    /// Modification time.
     Time,
-    /// Who wrote it last.
+    /// Last author.
     User,
 }
 
-/// What a row is sorted by.
+/// A row's sort value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Value {
     None,
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     Time(u64),
     Text(String),
 }
 
-/// A row's place in the list. It stays one when the row has gone.
+/// A position in the list. It stays valid if its row is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CatalogCursor {
     pub(crate) value: Value,
     pub(crate) key: GroupKey,
 }
 
-/// What is wanted of one step.
+/// The request for one page.
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogFilter {
     pub(crate) filter: Filter,
-    /// In lower case, somewhere in the group or the data id; empty: anything.
+    /// A lowercase substring of the group or data ID. Empty matches anything.
     pub(crate) name: String,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
-    /// Where the last step ended. Without it all that match are counted.
+    /// The end of the previous page. If it is `None`, all matches are counted.
     pub(crate) after: Option<CatalogCursor>,
-    /// Rows that are passed over.
+    /// Number of rows to skip.
     pub(crate) skip: usize,
     pub(crate) most: usize,
 }
 
-/// One row.
+/// A config in the list.
 #[derive(Debug, Clone)]
 pub(crate) struct CatalogRow {
     pub(crate) key: GroupKey,
     pub(crate) datum: ConfigDatum,
-    /// Whether some clients get something else.
+    /// Whether the config has an active gray release.
     pub(crate) has_gray: bool,
     pub(crate) may_write: bool,
 }
 
-/// One step.
+/// One page of the list.
 #[derive(Debug)]
 pub(crate) struct CatalogPage {
-    /// Of the whole list.
+    /// Total number of matches. Set only for a request without a cursor.
     pub(crate) total: Option<usize>,
     pub(crate) rows: Vec<CatalogRow>,
-    /// Where the next step begins; `None`: there is none.
+    /// The cursor for the next page, or `None` at the end.
     pub(crate) next: Option<CatalogCursor>,
 }
 
@@ -108,7 +109,7 @@ impl CatalogFilter {
     }
 }
 
-/// One step through what matches and the caller may read.
+/// Returns one page of the matching configs that the caller may read.
 pub(crate) fn step(
     node: &Node,
     caller: &Caller,
@@ -144,7 +145,7 @@ fn step_in(
     CatalogPage { total, rows: held.into_iter().map(row).collect(), next }
 }
 
-/// The rows of a step and one more, if there is one; and how many there are in all.
+/// A page's rows plus one more if it exists, and the total number of matches.
 type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 
 fn by_name<'a>(
@@ -190,7 +191,7 @@ fn by_value<'a>(
     let compare = |one: &(Value, StoredConfig<'a>), other: &(Value, StoredConfig<'a>)| {
         wanted.compare((&one.0, one.1.0), (&other.0, other.1.0))
     };
-    // Those that are shown come to the front, and they alone are sorted.
+    // Move the needed rows to the front and sort only those.
     let end = wanted.skip.saturating_add(wanted.most + 1);
     if end < valued.len() {
         valued.select_nth_unstable_by(end, compare);
@@ -212,7 +213,7 @@ mod tests {
     use super::super::waited::Waited;
     use super::*;
 
-    /// Five configurations, written in this order.
+    /// Returns a state with five configs, published in the listed order.
     fn state() -> State {
         let mut state = State::default();
         for (at, (key, user)) in (1..).zip([
@@ -235,7 +236,7 @@ mod tests {
                 presence: Presence::Any,
                 cause: Cause::Publish,
             });
-            // Two at one time.
+            // Pairs of configs share a timestamp.
             let time = Stamp::at(1000 + at / 2);
             state.apply(Revision(at), &Proposal { id: ProposalId::default(), time, command });
         }

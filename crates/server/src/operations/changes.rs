@@ -1,4 +1,4 @@
-//! Several configurations changed at once, all or none, and such a change undone.
+//! Atomic changes to several configs, and their rollback.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use super::{capacity, history, validation};
 use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 
-/// Most parts of one change: it is applied in one go.
+/// Maximum number of parts in a change, which is applied in one step.
 pub(crate) const MAX_PARTS: usize = 1000;
 
-/// Makes all changes under one revision, or none.
+/// Applies all changes atomically under one revision.
 ///
 /// # Errors
-/// [`Failure`]; where one part refuses, its number from 1.
+/// [`Failure`], which includes the number of the failing part.
 pub(crate) async fn change(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
@@ -51,10 +51,10 @@ pub(crate) async fn change(
     propose(node, subject, Command::Changes(items), deadline).await
 }
 
-/// The checks before changes are proposed: what their namespaces demand, and whether there is room.
+/// Checks validation rules and capacity before changes are proposed.
 ///
 /// # Errors
-/// Those of [`validation::check`] and [`capacity::check`]; where one part refuses, its number from 1.
+/// Those of [`validation::check`] and [`capacity::check`], with the number of the failing part.
 pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Failure> {
     for (part, item) in (1..).zip(items) {
         if let ChangeItem::Publish(publish) = item {
@@ -63,14 +63,14 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Failu
                 Err(Failure::Invalid { text, .. }) => return Err(Failure::Invalid { part, text }),
                 checked => checked?,
             }
-            // There may be thousands.
+            // A change can have many parts, so let other tasks run.
             tokio::task::yield_now().await;
         }
     }
     capacity::check(node, &capacity::parts(items)).await
 }
 
-/// Makes all changes, and waits for the listeners of all their keys when that is wished.
+/// Applies the changes and, if `wait` is set, waits for the listeners of their keys.
 ///
 /// # Errors
 /// As [`change`].
@@ -90,23 +90,24 @@ pub(crate) async fn change_and_wait(
     Ok((reply, Some(reached)))
 }
 
-/// What is to be undone.
+/// The target of a rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Undo {
-    /// All that one command changed.
+    /// Everything that one revision changed.
     Revision(Revision),
-    /// What one history record tells of.
+    /// The change in one history entry.
     Record(u64),
 }
 
-/// What comes of the configuration that a record is of.
+/// The way in which a rollback restores a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Manner {
-    /// What was there before, unless somebody wrote since.
+    /// Restore the previous content, unless the config has changed since.
     Careful,
-    /// What was there before.
+    /// Restore the previous content unconditionally.
     Forced,
-    /// What the record shows: that is the new content of a creation, and else what was there before.
+    /// Restore the content in the history entry: the new content for a creation, otherwise the
+    /// previous content.
     Shown,
 }
 
@@ -119,29 +120,29 @@ impl Manner {
         }
     }
 
-    /// Whether a configuration that the record's write created is removed.
+    /// Returns whether the rollback deletes the config, because the entry created it.
     fn removes(self, operation: Operation) -> bool {
         operation == Operation::Insert && self != Self::Shown
     }
 }
 
-/// Finds what is kept of what is to be undone, as its parts were given. Nothing is said of it before it is
-/// known that the caller may write there.
+/// Returns the history entries to roll back, in their original order. The caller must authorize
+/// them before revealing anything about them.
 ///
 /// # Errors
-/// This node cannot find out what was written last.
+/// The linearizable read failed.
 pub(crate) async fn find(
     node: &Node,
     undo: Undo,
     deadline: Instant,
 ) -> Result<Vec<Arc<Stub>>, Failure> {
-    // It may have been made at another node just now.
+    // The change may have just been made through another node.
     node.read_barrier(deadline).await.map_err(Failure::Read)?;
     let state = node.store().freeze();
     let mut records: Vec<_> = match undo {
         Undo::Record(id) => state.history(id).into_iter().cloned().collect(),
         Undo::Revision(revision) => {
-            // Ids and revisions grow together: the newest ones are looked at first.
+            // IDs increase with revisions, so scan backward from the newest entry.
             let newest = state.all_history().rev().skip_while(|it| it.revision > revision);
             newest.take_while(|it| it.revision == revision).cloned().collect()
         }
@@ -150,13 +151,14 @@ pub(crate) async fn find(
     Ok(records)
 }
 
-/// Finds what puts back what was there before these were made, to be written under one revision.
+/// Builds the atomic change that reverts these history entries.
 ///
-/// Unless `force`, a configuration that somebody wrote since is not overwritten: the whole is
-/// refused with [`Failure::CasMismatch`]. With it a single record puts back what it shows.
+/// Without `force`, the whole rollback fails with [`Failure::CasMismatch`] if a config has changed
+/// since. With `force`, a single entry restores the content that it shows.
 ///
 /// # Errors
-/// [`Failure::Absent`] when there are none, or only of a part or of gray releases; others.
+/// [`Failure::Absent`] if there are no entries, some have been trimmed, or all are for gray
+/// releases. Other failures are possible.
 pub(crate) async fn undo(
     node: &Node,
     (undo, records): (Undo, Allowed<Write, Vec<Arc<Stub>>>),
@@ -168,9 +170,9 @@ pub(crate) async fn undo(
     let mut found = Vec::new();
     for record in records.iter().filter(|record| record.gray_name.is_none()) {
         let now = state.config(&record.key);
-        // Written by this command and by none since.
+        // Whether the config is unchanged since this entry.
         let is_as_left = match record.operation {
-            // What was written since and removed again left records.
+            // The config may have been recreated and deleted again, which leaves newer entries.
             Operation::Delete => now.is_none() && is_newest(&state, record),
             Operation::Insert | Operation::Update => {
                 now.is_some_and(|now| now.modify_revision() == record.revision)
@@ -193,14 +195,14 @@ pub(crate) async fn undo(
     let is_whole = matches!(undo, Undo::Revision(_));
     let items = tokio::task::spawn_blocking(move || {
         let (items, parts) = inverses(&found, manner, &writer)?;
-        // Records give way one by one: half of a change is not undone.
+        // History is trimmed entry by entry. Never roll back only part of a change.
         let is_cut = is_whole && items.len() < parts as usize;
         if is_cut { Err(Failure::Absent { part: 0, revision }) } else { Ok(items) }
     });
     items.await.unwrap_or(Err(Failure::History))
 }
 
-/// Whether what comes back is small enough for one entry: before all of it is read.
+/// Checks that the restored content fits in one log entry, before any of it is read.
 fn check_size(found: &[(Arc<Stub>, Option<ConfigDatum>)], manner: Manner) -> Result<(), Failure> {
     let comes_back = found.iter().filter(|(record, _)| !manner.removes(record.operation));
     let bytes = comes_back.map(|(record, _)| record.bytes()).sum();
@@ -211,14 +213,14 @@ fn check_size(found: &[(Arc<Stub>, Option<ConfigDatum>)], manner: Manner) -> Res
     Err(Failure::Propose { subject: Subject::Changes(found.len()), cause })
 }
 
-/// Whether a record is the last of its configuration's formal content.
+/// Returns whether an entry is the newest for its config's formal content.
 fn is_newest(state: &State, record: &Stub) -> bool {
     let newest = state.history_of(&record.key).find(|other| other.gray_name.is_none());
     newest.is_some_and(|newest| newest.id == record.id)
 }
 
-/// The parts that undo records, each upon what is there now, and how many parts the change had.
-/// Blocks: the records are read.
+/// Returns the parts that revert the entries, and the number of parts in the original change.
+/// Blocking, because it reads the entries from disk.
 fn inverses(
     found: &[(Arc<Stub>, Option<ConfigDatum>)],
     manner: Manner,
@@ -235,7 +237,7 @@ fn inverses(
     Ok((items, parts))
 }
 
-/// The part that undoes a record, upon what is there now.
+/// Builds the part that reverts one entry, given the current config.
 fn inverse(
     record: &History,
     kept: &ConfigDatum,
@@ -245,7 +247,7 @@ fn inverse(
 ) -> ChangeItem {
     let cause = Cause::Rollback { of: record.id };
     let (key, writer) = (record.key.clone(), writer.clone());
-    // Between looking and writing somebody may write: then the whole is refused.
+    // A concurrent write must fail the whole rollback.
     let expected = now.map(|now| ExpectedMd5::Digest(now.md5()));
     if manner.removes(record.operation) {
         return ChangeItem::Remove(Remove {

@@ -1,4 +1,4 @@
-//! The clients that listen to one configuration, each for itself, at all nodes.
+//! Lists the individual clients that listen to a config, across all nodes.
 
 use quorate_core::key::GroupKey;
 use quorate_core::kind::gray::Labels;
@@ -11,36 +11,36 @@ use tokio::time::{Duration, Instant};
 use crate::access::{Allowed, Read};
 use crate::ask::{Question, ask_and_count};
 
-/// How long other nodes may take to say who listens there.
+/// Timeout for the responses of peers.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// One client.
+/// A client that listens to a config.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ListeningClient {
     pub(crate) address: String,
     pub(crate) app: String,
     pub(crate) tag: String,
-    /// Whether it polls; else it is connected by gRPC.
+    /// True for long polling, false for gRPC.
     pub(crate) polls: bool,
-    /// What it has; `None`: nothing, or it is not known.
+    /// MD5 of the client's content. `None` if it has no content or the MD5 is unknown.
     pub(crate) md5: Option<String>,
-    /// Whether that is what it is to see.
+    /// Whether the client has the content that it should receive.
     pub(crate) is_current: bool,
 }
 
-/// Those of a node, or of all: the outdated first.
+/// The listeners on one node or on all nodes, outdated ones first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Listening {
-    /// How many there are, more than are listed perhaps.
+    /// Number of listeners, which can exceed the length of `clients`.
     pub(crate) total: usize,
-    /// Of them, those that are current.
+    /// Number of listeners that are up to date.
     pub(crate) current: usize,
-    /// With the node's address.
+    /// The listed clients, each with its node's address.
     pub(crate) clients: Vec<(String, ListeningClient)>,
 }
 
-/// Who listens at this node; at most so many are listed.
+/// Returns this node's listeners of a key, listing at most `most`.
 pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
     let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
     let standing = node.store().standing(key);
@@ -56,7 +56,7 @@ pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
         if listed.len() >= most {
             return;
         }
-        // Copied for those that are listed alone: publishes wait for this lock.
+        // Clone labels only for listed clients, because publishes wait for this lock.
         let Some(labels) = waiters.with_labels(waiter, Labels::clone) else { return };
         let claimed = match claim {
             ClientMd5::Digest(md5) => Some(md5),
@@ -77,7 +77,7 @@ pub(crate) fn here(node: &Node, key: &GroupKey, most: usize) -> Listening {
     listening
 }
 
-/// Who listens at any node, and how many nodes do not say.
+/// Returns a key's listeners on all nodes, and the number of nodes that did not respond.
 pub(crate) async fn of_key(
     node: &Node,
     key: &Allowed<Read, GroupKey>,

@@ -1,4 +1,4 @@
-//! Publish, get and remove one configuration.
+//! Publishes, reads and deletes single configs.
 
 use quorate_core::command::{
     Command, Describe, ExpectedMd5, KEEPING_LEVEL, Outcome, Presence, Remove, RemoveGray, Reply,
@@ -22,24 +22,24 @@ use super::{capacity, validation};
 use crate::access::{Allowed, LONGEST_WRITER, Read, Write};
 use crate::failure::{Failure, Subject};
 
-/// How new the state that answers a read must be.
+/// The consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Freshness {
-    /// Whatever this node has applied.
+    /// The state that this node has applied.
     #[default]
     Local,
-    /// Every write that was acknowledged anywhere before the read.
+    /// Includes every write that any node acknowledged before the read.
     Linearizable,
-    /// At least this revision.
+    /// Includes at least this revision.
     AtLeast(Revision),
-    /// Both of the above.
+    /// Linearizable, and includes at least this revision.
     LinearizableAtLeast(Revision),
 }
 
-/// Waits until this node may answer.
+/// Waits until this node's state satisfies a consistency level.
 ///
 /// # Errors
-/// [`Failure::Read`] when it may not by the deadline.
+/// [`Failure::Read`] if that does not happen by the deadline.
 pub(crate) async fn await_freshness(
     node: &Node,
     freshness: Freshness,
@@ -60,8 +60,8 @@ pub(crate) async fn await_freshness(
     Ok(())
 }
 
-/// What a client sees of a configuration, and the revision it was read at. An explicit tag never
-/// falls back to the formal content.
+/// Returns the version of a config that this client should receive, and the revision of the read.
+/// An explicit tag never falls back to the formal content.
 pub(crate) fn get<'a>(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -72,27 +72,27 @@ pub(crate) fn get<'a>(
     (seen.filter(|seen| !is_explicit || matches!(seen, Seen::Gray(..))), revision)
 }
 
-/// The formal content with all that is said of it.
+/// Returns a config's formal content and metadata.
 pub(crate) fn datum(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<ConfigDatum> {
     node.store().config(key).0
 }
 
-/// Whether there is a formal content.
+/// Returns whether a config has formal content.
 pub(crate) fn exists(node: &Node, key: &GroupKey) -> bool {
     node.store().md5(key).is_some()
 }
 
-/// What everybody sees of a configuration.
+/// Returns a config's published versions, both formal and gray.
 pub(crate) fn standing(node: &Node, key: &Allowed<Read, GroupKey>) -> Standing {
     node.store().standing(key)
 }
 
-/// The md5 that one client sees.
+/// Returns the MD5 of the version that a client should receive.
 pub(crate) fn md5_for(node: &Node, key: &Allowed<Read, GroupKey>, labels: &Labels) -> Option<Md5> {
     node.store().md5_for(key, labels)
 }
 
-/// Publishes and answers after a majority has it and this node has applied it.
+/// Publishes a config. Returns once the write is committed and this node has applied it.
 ///
 /// # Errors
 /// [`Failure`] says whether anything may have been written.
@@ -105,7 +105,7 @@ pub(crate) async fn publish(
     let begun = Instant::now();
     let request = settled(node, request);
     check(node, &request).await?;
-    // A large content takes long to check: the deadline is that of the agreement.
+    // Validating large content is slow, and the deadline applies only to consensus.
     let deadline = deadline + begun.elapsed();
     let (key, is_release) = (GroupKey::clone(&request.key), request.rule.is_some());
     let ended = propose(node, Subject::Config(key), request.into_command(), deadline).await;
@@ -113,15 +113,15 @@ pub(crate) async fn publish(
     if is_other && is_release { Err(Failure::ReleaseCasMismatch) } else { ended }
 }
 
-/// A request whose type is that of the configuration that is there, if it says none.
+/// Fills in the stored content type if the request has none.
 pub(crate) fn settled(node: &Node, mut request: PublishRequest) -> PublishRequest {
     let PublishRequest { key, content_type, describe, .. } = &mut request;
     settle_type(node, key, content_type, describe);
     request
 }
 
-/// A content that is checked by the type of what is there (`true`) waits until this node knows that: it may have
-/// been published at another one just now.
+/// Performs a linearizable read if a key flagged `true` will be validated against its stored type,
+/// which may have just changed through another node.
 ///
 /// # Errors
 /// [`Failure::Read`]: nothing was written.
@@ -136,7 +136,7 @@ pub(crate) async fn await_types(
     Ok(())
 }
 
-/// Who says no type leaves the one that is there, by which the content is checked.
+/// If the request has no content type, keeps the stored type and uses it for validation.
 pub(crate) fn settle_type(
     node: &Node,
     key: &GroupKey,
@@ -149,13 +149,13 @@ pub(crate) fn settle_type(
     if let Some(held) = node.store().config(key).0 {
         *content_type = held.content_type();
     }
-    // This node may be behind: apply knows the type that is there. Until all members can apply that, what
-    // this node knows must do.
+    // This node may lag, so apply resolves the stored type. Until all members support that, the
+    // type known to this node is used.
     describe.keeps_type = node.feature_level() >= KEEPING_LEVEL;
 }
 
-/// Publishes, and waits for the key's listeners when that is wished. That some did not hear of it
-/// in time is no failure.
+/// Publishes a config and, if `wait` is set, waits for its listeners. A timeout of that wait is not
+/// an error.
 ///
 /// # Errors
 /// As [`publish`].
@@ -174,8 +174,7 @@ pub(crate) async fn publish_and_wait(
     Ok((reply, Some(reached)))
 }
 
-/// The checks before a publish is proposed: its fields, whether there is room for it, and what its
-/// namespace demands.
+/// Checks field limits, capacity and validation rules before a publish is proposed.
 ///
 /// # Errors
 /// Those of [`check_fields`], [`capacity::check`] and [`validation::check`].
@@ -186,16 +185,17 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), F
         let content = (request.content.len(), request.md5);
         capacity::check(node, &[(&request.key, Some(content))]).await?;
     }
-    // A release has no type of its own: its content is of the formal one's.
+    // A gray release has no content type and uses that of the formal config.
     let formal = request.rule.as_ref().and_then(|_| node.store().config(&request.key).0);
     let kind = formal.map_or(request.content_type, |formal| formal.content_type());
     validation::check(node, &request.key, kind, &request.content).await
 }
 
-/// Gives a configuration other tags and another description; what is `None` stays as it is.
+/// Updates a config's tags and description. `None` leaves a field unchanged.
 ///
 /// # Errors
-/// [`Failure::Absent`] when there is none; any other says whether anything may have been written.
+/// [`Failure::Absent`] if the config does not exist. Any other failure says whether the write may
+/// have been applied.
 pub(crate) async fn describe_anew(
     node: &Node,
     key: &Allowed<Write, GroupKey>,
@@ -209,7 +209,7 @@ pub(crate) async fn describe_anew(
         ..Describe::default()
     };
     check_fields(&wanted, &writer)?;
-    // It may have been published at another node just now.
+    // The config may have just been published through another node.
     node.read_barrier(deadline).await.map_err(Failure::Read)?;
     let decide = |state: &State| {
         let Some(datum) = state.config(key) else {
@@ -223,19 +223,20 @@ pub(crate) async fn describe_anew(
             presence: Presence::Old,
             ..PublishRequest::copy_of(key.clone(), datum, writer.clone())
         };
-        // What was published already need not pass the checks of today.
+        // The content is unchanged, so it need not pass the current validation rules.
         Ok((Some(request.into_command()), ()))
     };
     compare_and_set(node, Subject::Config(GroupKey::clone(key)), deadline, decide).await.map(drop)
 }
 
-/// What a release may be called that somebody names by `tag`: by its whole name, or by the tag that it is for.
+/// Returns the gray release names that `tag` can refer to: the literal name, or the release for
+/// that tag.
 pub(crate) fn releases_of(tag: String) -> Vec<String> {
     let of_tag = Rule::Tag(tag.as_str().into()).release_name();
     vec![tag, of_tag]
 }
 
-/// Ends a gray release, the first that there is of these; one that is not there has ended already.
+/// Stops the first of the named gray releases that exists. Succeeds if none does.
 ///
 /// # Errors
 /// [`Failure`] says whether anything may have been written.
@@ -254,7 +255,7 @@ pub(crate) async fn end_release(
     };
     let mut found = find();
     if found.is_none() {
-        // It may have been published at another node just now.
+        // The gray release may have just been published through another node.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
         found = find();
     }
@@ -266,7 +267,7 @@ pub(crate) async fn end_release(
     absent_is_done(propose(node, Subject::Config(key), command, deadline).await, revision)
 }
 
-/// Removes; what is not there is removed already.
+/// Deletes a config. Succeeds if it does not exist.
 ///
 /// # Errors
 /// [`Failure`] says whether anything may have been written.
@@ -293,7 +294,7 @@ fn absent_is_done(ended: Result<Reply, Failure>, before: Revision) -> Result<Rep
     }
 }
 
-/// Proposes a command, if the cluster can apply it, and tells its refusals from its success.
+/// Proposes a command if the cluster supports it, and converts a rejection to an error.
 ///
 /// # Errors
 /// [`Failure`] says whether anything may have been written.
@@ -310,10 +311,10 @@ pub(crate) async fn propose(
     }
 }
 
-/// Waits until the cluster can apply a command, if it comes to that.
+/// Waits until the cluster's feature level supports a command.
 ///
 /// # Errors
-/// [`Failure::FeatureLevel`]: some member cannot.
+/// [`Failure::FeatureLevel`] if a member is too old.
 pub(crate) async fn check_level(
     node: &Node,
     command: &Command,
@@ -326,10 +327,10 @@ pub(crate) async fn check_level(
     Err(Failure::FeatureLevel { wanted, has: node.feature_level() })
 }
 
-/// A reply that says that it was done.
+/// Converts a reply to a result.
 ///
 /// # Errors
-/// What it says instead.
+/// The failure that corresponds to the reply's outcome.
 pub(crate) fn done(reply: Reply, subject: Subject) -> Result<Reply, Failure> {
     match reply.outcome {
         Outcome::Done => Ok(reply),
@@ -342,14 +343,14 @@ pub(crate) fn done(reply: Reply, subject: Subject) -> Result<Reply, Failure> {
     }
 }
 
-/// The limits of the descriptive fields, in UTF-16 units. The last three have
-/// none in the reference but the width of their columns.
+/// Checks the length of the metadata fields, in UTF-16 code units. In Nacos, the application name,
+/// the encrypted data key and the author are limited only by their column widths.
 ///
 /// # Errors
 /// [`Failure::FieldTooLong`], [`Failure::FieldDoesNotFit`].
 pub(crate) fn check_fields(describe: &Describe, writer: &Writer) -> Result<(), Failure> {
     const TAGS: usize = 5;
-    /// Of all of them as they are stored, with their commas.
+    /// Maximum length of all tags together, including the commas.
     const TAGS_UNITS: usize = 1024;
     let Describe {
         app,
@@ -362,7 +363,7 @@ pub(crate) fn check_fields(describe: &Describe, writer: &Writer) -> Result<(), F
         keeps_type: _,
     } = describe;
     let all_tags = tags.as_deref().unwrap_or_default();
-    // Empty pieces at the end do not count.
+    // Trailing empty tags are ignored.
     let tags = || all_tags.trim_end_matches(',').split(',');
     if tags().count() > TAGS {
         return Err(Failure::FieldTooLong(format!("too much config_tags, over {TAGS}")));
@@ -383,7 +384,7 @@ pub(crate) fn check_fields(describe: &Describe, writer: &Writer) -> Result<(), F
     if fits { check_writer(writer) } else { Err(Failure::FieldDoesNotFit) }
 }
 
-/// Who writes is kept with each record of the history.
+/// Checks the length of the author's name, which every history entry stores.
 ///
 /// # Errors
 /// [`Failure::FieldDoesNotFit`].
@@ -391,7 +392,7 @@ pub(crate) fn check_writer(writer: &Writer) -> Result<(), Failure> {
     if longer(&writer.user, LONGEST_WRITER) { Err(Failure::FieldDoesNotFit) } else { Ok(()) }
 }
 
-/// The addresses of a release are looked at for each listener.
+/// Limits the size of a gray release rule, which is evaluated for every listener.
 fn check_rule(rule: &Rule) -> Result<(), Failure> {
     const LIMIT: usize = 65_535;
     if rule.expression().len() > LIMIT {

@@ -1,4 +1,4 @@
-//! How much there is that a caller may read. Walks over all of it.
+//! Counts the configs, services and instances that a caller may read, with a full scan.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::naming::{agreed, services};
 use super::waited::IsWaited;
 use crate::access::Caller;
 
-/// In one namespace.
+/// The counts for one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OfNamespace {
     pub(crate) id: String,
@@ -18,7 +18,7 @@ pub(crate) struct OfNamespace {
     pub(crate) services: usize,
 }
 
-/// In all.
+/// The counts across all namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Counts {
     pub(crate) namespaces: Vec<OfNamespace>,
@@ -28,7 +28,7 @@ pub(crate) struct Counts {
     pub(crate) healthy_instances: usize,
 }
 
-/// Counts.
+/// Counts everything that the caller may read.
 pub(crate) fn count(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Counts {
     let configs = namespace::config_counts(node, caller, is_waited);
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };

@@ -1,4 +1,4 @@
-//! What a publish would do, and for whom, without doing it.
+//! Dry run of a publish: its outcome and the listeners that it would notify.
 
 use std::collections::BTreeMap;
 
@@ -12,37 +12,37 @@ use super::config::{self, PublishRequest};
 use super::listeners;
 use crate::failure::Subject;
 
-/// What would happen.
+/// The report of a dry run.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Forecast {
     dry_run: bool,
-    /// `create`, `update`, `unchanged` (the same content again) or `refuse`.
+    /// `create`, `update`, `unchanged` or `refuse`.
     outcome: &'static str,
-    /// Why it would be refused.
+    /// The reason the publish would be rejected.
     reason: Option<String>,
     md5: String,
-    /// What is there now.
+    /// MD5 of the current content.
     current_md5: Option<String>,
     listeners: Audience,
 }
 
-/// For whom, on all nodes that answered.
+/// The listeners on all nodes that responded.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Audience {
-    /// Listen to the key.
+    /// Number of listeners of the key.
     total: usize,
-    /// Would be told of a change.
+    /// Number of listeners that would be notified.
     told: usize,
-    /// Those by the address of their client.
+    /// The `told` count by client address.
     addresses: BTreeMap<String, usize>,
-    /// Nodes that did not say who listens there.
+    /// Number of nodes that did not respond.
     #[serde(skip_serializing_if = "listeners::is_none")]
     silent_nodes: usize,
 }
 
-/// Foretells a publish from this node's state: by doing it to a copy.
+/// Predicts the outcome of a publish by applying it to a copy of this node's state.
 pub(crate) async fn forecast(node: &Node, request: PublishRequest, deadline: Instant) -> Forecast {
     let (key, md5, rule) = (GroupKey::clone(&request.key), request.md5, request.rule.clone());
     let standing = node.store().standing(&key);
@@ -63,7 +63,7 @@ pub(crate) async fn forecast(node: &Node, request: PublishRequest, deadline: Ins
     let command = request.into_command();
     let (applied, _) = node.store().freeze().foretell(&command);
     let can_be_applied = config::check_level(node, &command, deadline).await;
-    // What is there now goes first: the content was written for something else.
+    // Report a conflict before a validation error: the content was based on another version.
     let is_done = can_be_applied
         .and_then(|()| config::done(applied.reply, Subject::Config(key.clone())))
         .and(checked);

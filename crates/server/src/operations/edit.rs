@@ -1,4 +1,4 @@
-//! One change of who may do what, and its record in the audit log: one write, upon what this node has read.
+//! Writes an access control change and its audit record in one optimistic transaction.
 
 use quorate_core::kind::cell::{CellKey, CellWrite, Expected, Fate};
 use quorate_core::store::State;
@@ -14,10 +14,10 @@ use crate::audit::{Actor, AuditEvent, Outcome, Record, trail};
 use crate::clock;
 use crate::failure::{Failure, Subject};
 
-/// Why a change is not made.
+/// The reason an access control change failed.
 #[derive(Debug)]
 pub(crate) enum EditError {
-    /// In the reference's words, where it has some.
+    /// The change is invalid. The message is Nacos's where Nacos has one.
     Refused(String),
     Busy,
     Failed(Failure),
@@ -39,7 +39,7 @@ pub(super) fn refused<T>(text: impl Into<String>) -> Result<T, EditError> {
     Err(EditError::Refused(text.into()))
 }
 
-/// Reads a cell, and the revision that its write will be upon.
+/// Reads a record with its modification revision, for a later compare-and-set.
 pub(super) fn held<T: DeserializeOwned>(state: &State, key: &CellKey) -> Option<(T, Revision)> {
     Some((records::read(state, key)?, state.cell(key)?.modify_revision))
 }
@@ -48,7 +48,7 @@ pub(super) fn removed(key: CellKey, at: Revision) -> CellWrite {
     CellWrite { key, expected: Expected::Written(at), fate: Fate::Removed }
 }
 
-/// A change of who may do what: where, by whom, and until when it may take.
+/// The context of an access control change.
 #[derive(Clone, Copy)]
 pub(crate) struct Edit<'a> {
     pub(crate) node: &'a Node,
@@ -58,15 +58,14 @@ pub(crate) struct Edit<'a> {
 }
 
 impl Edit<'_> {
-    /// Makes writes of what there is, and a record of it in the audit log, all or none; again when somebody else
-    /// was faster.
+    /// Commits the writes from `decide` atomically with an audit record. Retries on a conflict.
     pub(super) async fn make<T>(
         self,
         (action, resource): (&str, &str),
         decide: impl Fn(&State) -> Result<(Vec<CellWrite>, T), EditError>,
     ) -> Result<T, EditError> {
         let Self { node, actor, deadline, access: _ } = self;
-        // It may have been changed at another node just now.
+        // The records may have just changed through another node.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
         let with_record = move |state: &State| {
             let (mut writes, done) = decide(state)?;

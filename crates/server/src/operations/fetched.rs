@@ -1,5 +1,5 @@
-//! Who has read a configuration while a publish waits for its listeners. Between two polls a client of
-//! HTTP is not among those who listen, and it has fetched the new content then.
+//! Tracks the readers of a config while a publish waits for its listeners. An HTTP client is not a
+//! listener between two polls, which is when it fetches the new content.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use super::listeners::ListenerCounts;
 
-/// Longest that a publish and its listeners may take together.
+/// Maximum duration of a publish and the wait for its listeners.
 const LONGEST: Duration = Duration::from_secs(66);
-/// Keys whose readers are noted, and readers of all of them. Who comes later is not.
+/// Maximum number of tracked keys, and of readers across all keys. Further ones are not tracked.
 const MOST: (usize, usize) = (10_000, 100_000);
 
-/// Readers of one key by their address, and which revision they have seen.
+/// The latest revision of one key that each client address has read.
 #[derive(Debug)]
 struct Readers {
     until: Instant,
@@ -27,15 +27,15 @@ struct Readers {
 #[derive(Debug, Default)]
 struct ReaderIndex {
     keys: BTreeMap<GroupKey, Readers>,
-    /// Of all keys.
+    /// Total number of readers across all keys.
     readers: usize,
 }
 
-/// See the module.
+/// The recent readers of the keys that publishes are waiting on.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     begun: Instant,
-    /// Milliseconds after `begun` until which a publish waits for any: mostly they are over.
+    /// End of all tracking, in milliseconds after `begun`. It lets most reads skip the lock.
     until_ms: AtomicU64,
     noted: Mutex<ReaderIndex>,
 }
@@ -49,7 +49,7 @@ impl Fetched {
         u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Notes from now on who reads these keys.
+    /// Starts tracking the readers of these keys.
     pub(crate) fn watch(&self, keys: &[GroupKey]) {
         let now = Instant::now();
         let mut noted = self.noted.lock();
@@ -64,7 +64,7 @@ impl Fetched {
         self.until_ms.fetch_max(until, Ordering::Relaxed);
     }
 
-    /// A client at this address has read a key as it was at a revision.
+    /// Records that a client has read a key at a revision.
     pub(crate) fn note<'a>(
         &self,
         key: &GroupKey,
@@ -86,7 +86,7 @@ impl Fetched {
         }
     }
 
-    /// Marks the addresses from which a key was read since a revision.
+    /// Marks the addresses that have read a key at revision `since` or later.
     pub(crate) fn count(&self, key: &GroupKey, since: Revision, counts: &mut ListenerCounts) {
         let noted = self.noted.lock();
         let Some(readers) = noted.keys.get(key) else { return };

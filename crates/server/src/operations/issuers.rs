@@ -1,4 +1,4 @@
-//! Whose tokens are taken beside the cluster's own, and what they grant.
+//! Management of OIDC and LDAP role mappings, which the CLI calls issuers.
 
 use quorate_core::kind::cell::CellWrite;
 use quorate_core::store::State;
@@ -11,14 +11,14 @@ use super::naming::agreed::put;
 use crate::access::issuers::{DIRECTORY, GROUPS, RESERVED_PARAMETERS, WebAddress};
 use crate::access::records::{self, Issuer, Role, issuer_cell, role_cell};
 
-/// Entries that there may be.
+/// Maximum number of role mappings.
 const MOST: usize = 100;
-/// Claims and roles of one.
+/// Maximum number of claims, roles, scopes or parameters in a mapping.
 const MOST_PARTS: usize = 20;
-/// Longest text of one, in bytes.
+/// Maximum length of each string in a mapping, in bytes.
 const LONGEST_TEXT: usize = 512;
 
-/// Whether a text can be a scope (RFC 6749 §3.3).
+/// Returns whether a string is a valid scope (RFC 6749 §3.3).
 fn is_scope(text: &str) -> bool {
     let is_letter = |it: u8| it.is_ascii_graphic() && !b"\"\\".contains(&it);
     (1..=LONGEST_TEXT).contains(&text.len()) && text.bytes().all(is_letter)
@@ -26,7 +26,7 @@ fn is_scope(text: &str) -> bool {
 
 fn check(issuer: &Issuer) -> Result<(), EditError> {
     let Issuer { url, audience, claims, roles, is_for_login, scopes, .. } = issuer;
-    // Users of the directory have no token that is made for somebody.
+    // LDAP users have no token with an audience.
     if url != DIRECTORY {
         WebAddress::parse(url).map_err(|error| EditError::Refused(error.to_string()))?;
     } else if !audience.is_empty() {
@@ -46,7 +46,7 @@ fn check(issuer: &Issuer) -> Result<(), EditError> {
              and not blank"
         ));
     }
-    // Of large issuers anybody has tokens.
+    // At least one claim is required, because anyone can get a token from a public provider.
     let parts = [claims.len(), roles.len()];
     if parts.iter().any(|count| !(1..=MOST_PARTS).contains(count)) {
         return refused(format!(
@@ -94,7 +94,7 @@ fn check_auth_params(issuer: &Issuer) -> Result<(), EditError> {
     Ok(())
 }
 
-/// All entries by their names.
+/// Returns all role mappings with their names.
 pub(crate) fn list(node: &Node) -> Vec<(String, Issuer)> {
     let all = |state: &State| {
         records::issuers(state).map(|(name, issuer, _)| (name.to_owned(), issuer)).collect()
@@ -102,7 +102,7 @@ pub(crate) fn list(node: &Node) -> Vec<(String, Issuer)> {
     node.store().look(all)
 }
 
-/// Takes a role from all entries: it goes.
+/// Returns the writes that remove a deleted role from all mappings.
 pub(super) fn without(state: &State, role: &str) -> impl Iterator<Item = CellWrite> {
     let of_role = records::issuers(state).filter(|(_, issuer, _)| issuer.roles.contains(role));
     of_role.map(move |(name, mut issuer, at)| {
@@ -139,7 +139,7 @@ pub(crate) async fn add(
             ));
         }
         let mut writes = vec![put(issuer_cell(name), issuer, None)];
-        // They are listed from then on.
+        // Create missing roles, so that they appear in listings.
         let roles = issuer.roles.iter().map(|role| role_cell(role));
         let absent = roles.filter(|role| state.cell(role).is_none());
         writes.extend(absent.map(|role| put(role, &Role::default(), None)));
@@ -149,7 +149,7 @@ pub(crate) async fn add(
     Ok(warnings)
 }
 
-/// Takes them no longer; false: there is no such issuer.
+/// Removes a role mapping. Returns false if it does not exist.
 ///
 /// # Errors
 /// [`EditError`].

@@ -1,4 +1,4 @@
-//! How callers are judged, and the key that signs the tokens of logins.
+//! Changes the auth mode and rotates the token signing key.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,11 @@ use crate::access::records::{
 use crate::access::tokens::random_text;
 use crate::clock;
 
-/// Keys that are remembered: one more needs so many changes within the life of two tokens.
+/// Maximum number of previous keys. Exceeding it takes that many rotations within two token
+/// lifetimes.
 const OLD_KEYS: usize = 16;
 
-/// Chooses how callers are judged. `only_undecided`: nothing happens when somebody has chosen before.
+/// Sets the auth mode. With `only_undecided`, does nothing if a mode is already set.
 ///
 /// # Errors
 /// [`EditError`].
@@ -32,7 +33,7 @@ pub(crate) async fn set_mode(
             return Ok((Vec::new(), ()));
         }
         let mut writes = vec![put(mode_cell(), &Chosen { mode: Some(mode) }, at)];
-        // What those may do at first who do not say who they are.
+        // Create the default permissions for anonymous callers.
         if mode != Mode::Off && state.cell(&role_cell(ANONYMOUS)).is_none() {
             let metrics = Permission { resource: "cluster/metrics".into(), action: "r".into() };
             let role = Role { permissions: BTreeSet::from([metrics]) };
@@ -43,8 +44,9 @@ pub(crate) async fn set_mode(
     .await
 }
 
-/// Signs tokens with another key from now on. Those of the keys before count until they end: some clients do not
-/// log in again when they are refused. Whoever has stolen a key can use it for the life of two tokens.
+/// Rotates the token signing key. Existing tokens stay valid until they expire, because some
+/// clients do not log in again after a rejection. A stolen key therefore works for two more token
+/// lifetimes.
 ///
 /// # Errors
 /// [`EditError`].
@@ -65,7 +67,7 @@ pub(crate) async fn rotate_keys(edit: Edit<'_>) -> Result<(), EditError> {
     .await
 }
 
-/// Whether this is a new cluster in which nobody has chosen how callers are judged.
+/// Returns whether this is a new cluster whose auth mode is not set yet.
 pub(crate) fn is_undecided(node: &Node) -> bool {
     let chosen = node.store().look(|state| records::read::<Chosen>(state, &mode_cell()));
     chosen.is_some_and(|chosen| chosen.mode.is_none())

@@ -1,7 +1,7 @@
-//! Finding a text in the names and contents of configurations, line by line.
+//! Line-by-line text search in data IDs and config contents.
 //!
-//! One call looks at a bounded number of bytes of a frozen state, off the request threads, and says where the
-//! next one goes on.
+//! Each call scans a bounded number of bytes of a snapshot on a blocking thread, and returns a
+//! cursor.
 
 use std::ops::Range;
 
@@ -15,22 +15,22 @@ use super::waited::IsWaited;
 use crate::access::Caller;
 use crate::text::lines::{ends, is_end};
 
-/// Bytes that one call looks at: some tens of milliseconds.
+/// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MOST_BYTES: usize = 64 << 20;
-/// What a configuration counts beside its content: its key, and whether the caller may read it.
+/// The cost in bytes charged per config for its key and the permission check.
 const KEY_BYTES: usize = 256;
-/// Characters of a line that are shown in front of a match, and behind its beginning.
+/// Maximum number of context characters before and after a match.
 const SHOWN: (usize, usize) = (60, 200);
 
-/// A text that is looked for, ignoring case.
+/// A case-insensitive search string.
 #[derive(Debug, Clone)]
 pub(crate) struct Needle(Regex);
 
 impl Needle {
-    /// Longest one, in characters.
+    /// Maximum length in characters.
     pub(crate) const LONGEST: usize = 256;
 
-    /// `None` when it is empty, too long, or has line ends.
+    /// Returns `None` if the string is empty, too long or contains a line break.
     pub(crate) fn new(text: &str) -> Option<Self> {
         let fits = (1..=Self::LONGEST).contains(&text.chars().count());
         if !fits || text.contains(['\r', '\n']) {
@@ -40,36 +40,36 @@ impl Needle {
         pattern.case_insensitive(true).build().ok().map(Self)
     }
 
-    /// Where it is for the first time, at or after a place.
+    /// Returns the first match at or after the offset `from`.
     fn find(&self, text: &[u8], from: usize) -> Option<Range<usize>> {
         self.0.find_at(text, from).map(|found| found.range())
     }
 }
 
-/// What is wanted of one call.
+/// The parameters of one search call.
 #[derive(Debug, Clone)]
 pub(crate) struct LineQuery {
     pub(crate) needle: Needle,
     pub(crate) within: Option<NamespaceId>,
-    /// Where the last call ended.
+    /// The cursor from the previous call.
     pub(crate) after: Option<GroupKey>,
-    /// Ends behind the configuration with which there are so many matches.
+    /// The search stops after the config that brings the total to this many matches.
     pub(crate) matches: usize,
-    /// Most of one configuration.
+    /// Maximum number of matches per config.
     pub(crate) lines: usize,
 }
 
-/// A line with the text in it, in three pieces: by them nobody needs to count in anybody's units.
+/// A matching line, split around the match so that clients need no offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MatchedLine {
-    /// From 1; `None`: the data id.
+    /// The line number, starting at 1, or `None` for a match in the data ID.
     pub(crate) number: Option<usize>,
-    /// Where the match begins: UTF-16 units from 1.
+    /// The column of the match in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
     pub(crate) before: String,
     pub(crate) found: String,
     pub(crate) after: String,
-    /// Whether the line goes on.
+    /// Whether `after` is truncated.
     pub(crate) is_cut: bool,
 }
 
@@ -90,9 +90,9 @@ impl MatchedLine {
     }
 }
 
-/// The first match of each line.
+/// Returns the first match in each line.
 fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = MatchedLine> + use<'a> {
-    // Up to where lines were counted, and the number of the line there.
+    // The offset up to which lines have been counted, and the line number there.
     let (mut counted, mut number) = (0, 1);
     let mut from = 0;
     std::iter::from_fn(move || {
@@ -109,7 +109,7 @@ fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = Matched
     })
 }
 
-/// A line, and of what.
+/// A matching line and its config.
 #[derive(Debug, Clone)]
 pub(crate) struct LineMatch {
     pub(crate) key: GroupKey,
@@ -117,15 +117,15 @@ pub(crate) struct LineMatch {
     pub(crate) line: MatchedLine,
 }
 
-/// What one call has found.
+/// The result of one search call.
 #[derive(Debug, Default)]
 pub(crate) struct LineMatches {
     pub(crate) matches: Vec<LineMatch>,
-    /// Where to go on; `None`: all was looked at.
+    /// The cursor for the next call, or `None` if the search is complete.
     pub(crate) next: Option<GroupKey>,
 }
 
-/// Looks for a text in what the caller may read, by namespace, group and data id. Blocks.
+/// Searches the configs that the caller may read, in key order. Blocking.
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,
@@ -160,7 +160,7 @@ fn find_in(
                 line,
             }));
         }
-        // Where to go on is a name: only one that the caller may read is told.
+        // The cursor reveals a key, so stop only at one that the caller may read.
         let is_enough = is_seen && (found.matches.len() >= *most || bytes >= MOST_BYTES);
         if is_enough || !is_waited.holds() {
             found.next = all.peek().map(|_| key.clone());
@@ -182,7 +182,7 @@ mod tests {
     use super::super::waited::Waited;
     use super::*;
 
-    /// `line:column before[match]after`, `+` where the line goes on.
+    /// Formats each match as `line:column before[match]after`, with `+` if the line is truncated.
     fn shown(needle: &str, text: &str) -> Vec<String> {
         let needle = Needle::new(needle).unwrap();
         let show = |line: MatchedLine| {
@@ -201,7 +201,7 @@ mod tests {
             ("a", "aaa\na", &["1:1 [a]aa", "2:1 [a]"]),
             ("JDBC", "x: jdbc:Y", &["1:4 x: [jdbc]:Y"]),
             ("straße", "STRAẞE", &["1:1 [STRAẞE]"]),
-            // Two units of UTF-16, four bytes.
+            // The emoji takes two UTF-16 code units and four bytes.
             ("测", "\u{1f600}é测试", &["1:4 \u{1f600}é[测]试"]),
             (".*", "a.b\n.*", &["2:1 [.*]"]),
             ("x", "", &[]),

@@ -1,4 +1,4 @@
-//! Listening: what a client says it has, compared and held.
+//! Config polling: compares a client's MD5s with the store and registers long polls.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use quorate_core::store::Store;
 
 use crate::access::{Allowed, Read};
 
-/// The positions of the keys that differ from what this client sees now.
+/// Returns the indexes of the keys whose client MD5 differs from what the client should receive.
 pub(crate) fn compare(
     store: &Store,
     keys: &Allowed<Read, Vec<PolledKey>>,
@@ -19,19 +19,20 @@ pub(crate) fn compare(
     numbered.filter(|(_, polled)| differs(polled)).map(|(index, _)| index).collect()
 }
 
-/// A poll that was registered first and compared then.
+/// The result of registering a long poll.
 pub(crate) enum RegisteredPoll {
-    /// Nothing differs: it can be held.
+    /// No key has changed, so the poll is held.
     Same(Poll),
-    /// These keys differ.
+    /// These keys have changed.
     Differs(Vec<PolledKey>),
-    /// Nothing differs, and this node holds as many polls as it may.
+    /// No key has changed, but the limit of held polls is reached.
     Full,
-    /// Nothing is held any more.
+    /// The server is shutting down.
     Closed,
 }
 
-/// Registers, then compares: a change between the two would otherwise wake nobody.
+/// Registers a poll and then compares its keys. In the reverse order, a change between the two
+/// steps would be missed.
 pub(crate) fn register(
     polls: &Arc<PollService>,
     store: &Store,
@@ -40,7 +41,7 @@ pub(crate) fn register(
 ) -> RegisteredPoll {
     let Capacity { polls: most, keys: most_keys } = polls.capacity();
     if polls.held() >= most || polls.named_keys() + keys.len() > most_keys {
-        // What differs is answered even so; only holding is refused.
+        // At the limit, changes are still reported. Only holding the poll is rejected.
         let changed = compare(store, &keys, labels);
         return if changed.is_empty() { RegisteredPoll::Full } else { differs(&keys, &changed) };
     }

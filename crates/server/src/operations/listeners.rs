@@ -1,4 +1,5 @@
-//! Who listens, on this node and on all: by key, by address, and how many have heard of a change.
+//! Queries config listeners on this node and across the cluster: by key, by address, and how many
+//! have received a change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,39 +20,39 @@ use super::config::PublishRequest;
 use crate::access::{Allowed, Caller, Read};
 use crate::ask::{Question, ask_all, ask_and_count};
 
-/// Longest that other nodes may take to say who listens.
+/// Timeout for peers to list their listeners.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Who had less time than this to answer is not taken for silent.
+/// A node that had less time than this to respond is not reported as unreachable.
 const ANSWERABLE: Duration = Duration::from_millis(100);
-/// Longest that they may take to count them: a publish waits for that.
+/// Timeout for peers to count their listeners. A publish waits for the counts.
 const COUNTED_WITHIN: Duration = Duration::from_secs(1);
 
-/// First and longest pause between two looks at who has heard.
+/// Initial and maximum delay between checks of a change's delivery.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
-/// The md5 that clients have, by address or by key: one for each, the last found.
+/// Client MD5s by address or by key. Of duplicates, the last one found wins.
 pub(crate) type ClientHashes = BTreeMap<String, String>;
 
-/// Listeners of a key at one address.
+/// The listeners of a key at one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Count {
-    /// Have what they are to see.
+    /// Number of listeners that are up to date.
     pub(crate) current: usize,
     pub(crate) all: usize,
-    /// One has read it since, and perhaps does not listen again yet.
+    /// Whether a client has read the change, although it may not be listening again yet.
     #[serde(default)]
     pub(crate) has_read: bool,
 }
 
-/// Listeners of a key by the address of their client.
+/// The listeners of a key, by client address.
 pub(crate) type ListenerCounts = BTreeMap<String, Count>;
 
 fn waiters(node: &Node) -> AllWaiters<'_> {
     AllWaiters { polls: node.polls(), subscribers: node.subscribers() }
 }
 
-/// As answers have it: nothing for a client that has no such configuration.
+/// Formats a client MD5 for responses. It is empty if the client has no valid one.
 fn claimed(claim: ClientMd5) -> String {
     match claim {
         ClientMd5::Digest(md5) => md5.to_string(),
@@ -59,7 +60,7 @@ fn claimed(claim: ClientMd5) -> String {
     }
 }
 
-/// Who listens to a key at this node.
+/// Returns this node's listeners of a key, by address.
 pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> ClientHashes {
     let waiters = waiters(node);
     let mut claims = ClientHashes::new();
@@ -70,7 +71,7 @@ pub(crate) fn of_key_here(node: &Node, key: &GroupKey) -> ClientHashes {
     claims
 }
 
-/// What clients of an address listen to at this node.
+/// Returns the keys that clients at an address listen to on this node.
 pub(crate) fn of_ip_here(node: &Node, ip: &str) -> ClientHashes {
     let waiters = waiters(node);
     let mut claims = ClientHashes::new();
@@ -82,7 +83,7 @@ pub(crate) fn of_ip_here(node: &Node, ip: &str) -> ClientHashes {
     claims
 }
 
-/// How many listen to each key at this node, and have what they are to see.
+/// Counts this node's listeners of each key, and those that are up to date.
 pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
     let of = |key: &GroupKey| {
         let (waiters, standing) = (waiters(node), node.store().standing(key));
@@ -93,11 +94,11 @@ pub(crate) fn count_here(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> 
     keys.iter().map(of).collect()
 }
 
-/// Waits until this node has a revision, and has told its listeners of it: before, some seem to have
-/// what they are to see, for it is what they had.
+/// Waits until this node has applied a revision and notified its listeners. Before that, some
+/// outdated listeners still appear up to date.
 ///
 /// # Errors
-/// It does not come in time.
+/// The wait timed out.
 pub(crate) async fn told(node: &Node, revision: Revision) -> Result<(), String> {
     let deadline = Instant::now() + COUNTED_WITHIN;
     node.wait_revision(revision, deadline).await.map_err(|error| error.to_string())?;
@@ -105,7 +106,7 @@ pub(crate) async fn told(node: &Node, revision: Revision) -> Result<(), String> 
     settled.map_err(|_| "timed out waiting for listeners to be notified".to_owned())
 }
 
-/// Counts the listeners of a key at this node, and those that `is_current` says are so.
+/// Counts this node's listeners of a key, and those that satisfy `is_current`.
 fn counted(
     node: &Node,
     key: &GroupKey,
@@ -114,7 +115,7 @@ fn counted(
     let waiters = waiters(node);
     let mut counts = ListenerCounts::new();
     node.watch_index().listeners_of(key, &mut |waiter, claim| {
-        // Copied: what is asked about it may want the waiter's lock.
+        // Clone the labels, because `is_current` may need the waiter's lock.
         let Some(labels) = waiters.with_labels(waiter, Labels::clone) else { return };
         let count = counts.entry(labels.ip().to_owned()).or_default();
         count.all += 1;
@@ -123,7 +124,7 @@ fn counted(
     counts
 }
 
-/// Who listens to a key at any node; nodes that do not answer are left out.
+/// Returns a key's listeners on this node or on all nodes that respond.
 pub(crate) async fn of_key(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -132,7 +133,8 @@ pub(crate) async fn of_key(
     merged(node, Question::ListenersOfKey(key.as_str().to_owned()), is_everywhere).await
 }
 
-/// What clients of an address listen to at any node, and the caller may read.
+/// Returns the keys that clients at an address listen to, limited to those that the caller may
+/// read.
 pub(crate) async fn of_ip(
     node: &Node,
     caller: &Caller,
@@ -151,8 +153,8 @@ async fn merged(node: &Node, question: Question, is_everywhere: bool) -> ClientH
     answers.into_iter().flatten().collect()
 }
 
-/// The listeners of each key at all nodes that answer, there after a revision if one is given; and how
-/// many nodes do not answer.
+/// Counts each key's listeners on all nodes, once they have processed `after` if it is set. Also
+/// returns the number of nodes that did not respond.
 async fn count(
     node: &Node,
     of: &[GroupKey],
@@ -187,8 +189,8 @@ fn sum(answers: Vec<ListenerCounts>) -> ListenerCounts {
     all
 }
 
-/// Listeners of a key at this node; as current count those who have already what they would see
-/// after a publish of this content.
+/// Counts this node's listeners of a key. Those that a publish of `md5` would not affect count as
+/// current.
 pub(crate) fn affected_here(
     node: &Node,
     key: &GroupKey,
@@ -203,7 +205,7 @@ pub(crate) fn affected_here(
     counted(node, key, |_, claim, labels| claim.matches(standing.md5_for(labels)))
 }
 
-/// The same of all nodes that answer, and how many do not.
+/// Sums [`affected_here`] over all nodes, and returns the number of nodes that did not respond.
 pub(crate) async fn affected(
     node: &Node,
     key: &GroupKey,
@@ -219,12 +221,12 @@ pub(crate) async fn affected(
     (sum(answers), silent)
 }
 
-/// How many of the listeners a publish waits for.
+/// The percentage of listeners that a publish waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListenerShare(u8);
 
 impl ListenerShare {
-    /// `all` or `N%`, 1 to 100.
+    /// Parses `all` or `N%`, where N is 1 to 100.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if text.eq_ignore_ascii_case("all") {
             return Some(Self(100));
@@ -233,21 +235,21 @@ impl ListenerShare {
         (1..=100).contains(&percent).then_some(Self(percent))
     }
 
-    /// So many of all, rounded up.
+    /// Returns this percentage of `all`, rounded up.
     fn of(self, all: usize) -> usize {
         (all.saturating_mul(usize::from(self.0))).div_ceil(100)
     }
 }
 
-/// A wish to wait.
+/// A request to wait for listeners after a publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Wait {
     pub(crate) share: ListenerShare,
-    /// From when the publish is applied.
+    /// The timeout, measured from when the publish is applied.
     pub(crate) at_most: Duration,
 }
 
-/// Those that a publish waits for: the listeners of its keys just before.
+/// The listeners that a publish waits for, counted just before it.
 #[derive(Debug)]
 pub(crate) struct Awaited {
     keys: Vec<GroupKey>,
@@ -256,15 +258,15 @@ pub(crate) struct Awaited {
     share: ListenerShare,
 }
 
-/// How far a change got.
+/// The delivery report of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Reached {
-    /// Listened just before, on all nodes that answered.
+    /// Number of listeners before the change, on all nodes that responded.
     pub(crate) total: usize,
-    /// Of those, have shown since that they have what they are to see.
+    /// Number of those listeners that are known to be up to date.
     pub(crate) reached: usize,
-    /// Nodes that did not say who listens there, or did not say it again.
+    /// Number of nodes that did not respond, before or after the change.
     #[serde(skip_serializing_if = "is_none")]
     pub(crate) silent_nodes: usize,
 }
@@ -275,7 +277,7 @@ pub(crate) const fn is_none(count: &usize) -> bool {
 }
 
 impl Awaited {
-    /// Counts who listens now.
+    /// Counts the current listeners.
     pub(crate) async fn begin(
         node: &Node,
         mut keys: Vec<GroupKey>,
@@ -283,16 +285,17 @@ impl Awaited {
         deadline: Instant,
     ) -> Self {
         let (mut before, silent) = count(node, &keys, None, deadline).await;
-        // What nobody listens to is not asked about again.
+        // Do not query keys without listeners again.
         let mut watched = before.iter().map(|counts| !counts.is_empty());
         keys.retain(|_| watched.next().unwrap_or_default());
         before.retain(|counts| !counts.is_empty());
         Self { keys, before, silent, share }
     }
 
-    /// Waits until so many have what they are to see after a revision, or the deadline.
+    /// Waits until enough listeners are up to date with `revision`, or until the deadline.
     ///
-    /// A client is known by its address only: of those at one address as many count as there were.
+    /// Clients are identified only by address, so each address counts at most as many listeners as
+    /// it had before.
     pub(crate) async fn wait(self, node: &Node, revision: Revision, deadline: Instant) -> Reached {
         let total = self.before.iter().flat_map(BTreeMap::values).map(|count| count.all).sum();
         let wanted = self.share.of(total);
@@ -307,23 +310,23 @@ impl Awaited {
                 silent = missing;
             }
             let now = self.before.iter().zip(&now).map(|(before, now)| shown(before, now)).sum();
-            // A node that did not answer in time takes nothing back.
+            // Keep the maximum, so that a late response from a node does not lower the count.
             reached = reached.max(now);
             if reached >= wanted || Instant::now() + pause >= deadline {
                 return Reached { total, reached, silent_nodes: silent.max(self.silent) };
             }
-            // What happens at other nodes is not told here: they are asked again.
+            // Peers do not report progress, so poll them.
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(longest);
         }
     }
 }
 
-/// How many of those before have what they are to see now.
+/// Returns how many of the earlier listeners are up to date.
 fn shown(before: &ListenerCounts, now: &ListenerCounts) -> usize {
     let of_ip = |(ip, before): (&String, &Count)| {
         let now = now.get(ip).copied().unwrap_or_default();
-        // Who has read it may be among those who listen again, at this node or at another.
+        // A reader may also be listening again on some node, so do not count it twice.
         now.current.max(usize::from(now.has_read)).min(before.all)
     };
     before.iter().map(of_ip).sum()

@@ -1,6 +1,6 @@
-//! Locks that the cluster agrees upon: a cell each. Who creates it holds the lock until it lets go or
-//! its time is over, which no clock that is set shortens. The revision that created the cell is the lock's
-//! fencing token: a later holder always has a larger one.
+//! Distributed locks, each stored as a KV entry. The creator holds the lock until it releases it or
+//! the lease expires. Setting the system clock does not shorten a lease. The entry's creation
+//! revision is the fencing token, so a later holder always has a larger one.
 
 pub(crate) mod owned;
 
@@ -21,31 +21,31 @@ use crate::access::rules::LOCK_GROUP;
 use crate::access::{Allowed, Kind, Place, Resource, Write};
 use crate::failure::{Failure, Subject};
 
-/// Longest time that a lock is held without renewal (`nacos.lock.max_expire_time`).
+/// Maximum lease time (`nacos.lock.max_expire_time`).
 pub(crate) const LONGEST: Duration = Duration::from_mins(30);
-/// Bytes of a lock's name, and of its owner's.
+/// Maximum length of a lock name or owner name, in bytes.
 const MAX_BYTES: usize = 512;
-/// How often expired locks are looked for.
+/// Interval between scans for expired locks.
 const LOOK_EVERY: Duration = Duration::from_mins(1);
-/// Locks that expired so long ago are removed: until then letting go of one is told as done.
+/// Time after expiry at which a lock is removed. Until then, releasing it reports success.
 const FORGOTTEN: Duration = Duration::from_mins(10);
-/// Of them, so many by one command.
+/// Maximum number of locks removed by one command.
 const AT_ONCE: usize = 500;
-/// How long such a command may take.
+/// Timeout of a removal command.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Name of a lock.
+/// A validated lock name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockName(Box<str>);
 
-/// Reads a name, of a lock or of its owner: 1 to 512 bytes without control characters.
+/// Validates a lock or owner name: 1 to 512 bytes without control characters.
 fn read_name(text: &str) -> Option<Box<str>> {
     let fits = (1..=MAX_BYTES).contains(&text.len()) && !text.chars().any(char::is_control);
     fits.then(|| text.into())
 }
 
 impl LockName {
-    /// `None`: not 1 to 512 bytes, or a control character.
+    /// Returns `None` unless the name has 1 to 512 bytes and no control characters.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         read_name(text).map(Self)
     }
@@ -65,12 +65,12 @@ impl Resource for LockName {
     }
 }
 
-/// What a holder calls itself: for those who wonder who holds the lock.
+/// The self-reported name of a lock's holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Owner(Box<str>);
 
 impl Owner {
-    /// As for [`LockName::parse`].
+    /// Validates a name by the rules of [`LockName::parse`].
     pub(crate) fn parse(text: &str) -> Option<Self> {
         read_name(text).map(Self)
     }
@@ -96,10 +96,10 @@ fn held_for(value: Bytes, time: Duration) -> Fate {
     Fate::Put { value, lifetime_ms: Some(millis) }
 }
 
-/// Takes a lock that nobody holds; its token.
+/// Acquires a free lock and returns its fencing token.
 ///
 /// # Errors
-/// [`Failure::Exists`]: it is held.
+/// [`Failure::Exists`]: the lock is held.
 pub(crate) async fn acquire(
     node: &Node,
     name: &Allowed<Write, LockName>,
@@ -111,16 +111,16 @@ pub(crate) async fn acquire(
     Ok(write(node, name, (name.cell(), Expected::Absent, fate), deadline).await?.revision)
 }
 
-/// Who holds a lock, as far as this node knows.
+/// Returns a lock's holder according to this node's state.
 pub(crate) fn owner(node: &Node, name: &LockName) -> Option<String> {
     let state = node.store().freeze();
     state.cell(&name.cell()).map(|cell| String::from_utf8_lossy(&cell.value).into_owned())
 }
 
-/// Holds a lock for so long from now.
+/// Sets the lease to `time` from now.
 ///
 /// # Errors
-/// [`Failure::CasMismatch`]: it is no longer held with this token.
+/// [`Failure::CasMismatch`]: the lock is no longer held with this token.
 pub(crate) async fn renew(
     node: &Node,
     name: &Allowed<Write, LockName>,
@@ -128,7 +128,7 @@ pub(crate) async fn renew(
     time: Duration,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    // From the revision that created the cell on, this node knows who owns it or that it is gone.
+    // Once this node has applied the token's revision, its state of the lock is recent enough.
     if node.store().revision() < token {
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
     }
@@ -141,10 +141,10 @@ pub(crate) async fn renew(
     Ok(())
 }
 
-/// Lets go of a lock.
+/// Releases a lock.
 ///
 /// # Errors
-/// [`Failure::CasMismatch`]: it is no longer held with this token.
+/// [`Failure::CasMismatch`]: the lock is no longer held with this token.
 pub(crate) async fn release(
     node: &Node,
     name: &Allowed<Write, LockName>,
@@ -156,8 +156,8 @@ pub(crate) async fn release(
     Ok(())
 }
 
-/// Frees a lock, whoever holds it. False when nobody did; one that has expired counts as held for
-/// some minutes, as in the reference.
+/// Releases a lock regardless of its holder. Returns false if it was not held. As in Nacos, an
+/// expired lock counts as held for a few minutes.
 pub(crate) async fn free(
     node: &Node,
     name: &Allowed<Write, LockName>,
@@ -169,7 +169,7 @@ pub(crate) async fn free(
         Err(Failure::Absent { .. }) => {}
         Err(failure) => return Err(failure),
     }
-    // This node has applied the refusal: it knows whether an expired cell is left.
+    // This node has applied the rejected command, so it knows whether an expired entry remains.
     let key = name.cell();
     let state = node.store().freeze();
     let is_left = state.cells_under(Table::Lock, &key.name).next().is_some_and(|it| *it.0 == key);
@@ -179,13 +179,13 @@ pub(crate) async fn free(
     }
     match write(node, name, (key, Expected::Absent, Fate::Removed), deadline).await {
         Ok(_) => Ok(true),
-        // Somebody has taken it since: that one keeps it.
+        // Another client has acquired the lock in the meantime and keeps it.
         Err(Failure::Exists { .. }) => Ok(false),
         Err(failure) => Err(failure),
     }
 }
 
-/// Removes what nobody came back for. Runs on every node, works on the leader.
+/// Periodically removes expired locks. Runs on every node but acts only on the leader.
 pub(crate) async fn tidy(node: Node) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -193,7 +193,7 @@ pub(crate) async fn tidy(node: Node) {
     }
 }
 
-/// Removes some of those that are forgotten; whether there may be more.
+/// Removes one batch of expired locks, and returns whether more may remain.
 async fn tidy_once(node: &Node) -> bool {
     let writes = forgotten(&node.store().freeze(), node.steady_time());
     let count = writes.len();
@@ -206,7 +206,7 @@ async fn tidy_once(node: &Node) -> bool {
             tracing::debug!(count, "removed expired locks");
             count == AT_ONCE
         }
-        // One of them was taken at this moment: the others go next time.
+        // One lock was just acquired again. The next run removes the others.
         Err(Failure::Exists { .. }) => false,
         Err(error) => {
             tracing::warn!(%error, "cannot remove expired locks");
@@ -215,7 +215,7 @@ async fn tidy_once(node: &Node) -> bool {
     }
 }
 
-/// Removals of locks that expired long ago, if nobody has taken them meanwhile.
+/// Returns the writes that remove long-expired locks, unless they have been acquired again.
 fn forgotten(state: &State, now: SteadyTime) -> Vec<CellWrite> {
     let long = u64::try_from(FORGOTTEN.as_millis()).unwrap_or(u64::MAX);
     let is_over = |cell: &Cell| cell.expires.is_some_and(|it| it.0.saturating_add(long) <= now.0);
@@ -259,7 +259,7 @@ mod tests {
         let writes = forgotten(&state, now);
         let names: Vec<_> = writes.iter().map(|write| &*write.key.name).collect();
         assert_eq!(names, ["a", "c"]);
-        // Somebody was faster: nothing is taken from that one.
+        // A lock that was acquired again in the meantime is not removed.
         apply(2, now.0, vec![take("c", 1000)]);
         let (outcome, state) = apply(3, now.0, writes);
         assert_eq!((outcome, state.cells_under(Table::Lock, "").count()), (Outcome::Exists, 3));

@@ -1,5 +1,5 @@
-//! People who have logged in by browser: their issuers are asked now and then whether they may still come in.
-//! What is kept for that stands in the state, so that whoever leads can ask.
+//! Periodic revalidation of OIDC browser logins. The refresh tokens are replicated, so any leader
+//! can revalidate them.
 
 use std::time::Duration;
 
@@ -24,27 +24,28 @@ use crate::access::{Access, IssuerLogin, Later, Silences};
 use crate::audit::Actor;
 use crate::failure::{Failure, Subject};
 
-/// People who are asked about at one time.
+/// Maximum number of concurrent revalidations.
 const AT_ONCE: usize = 8;
-/// How long the write of an answer may take.
+/// Timeout for storing a result.
 const LIMIT: Duration = Duration::from_secs(5);
-/// What is kept of a person outlives the tokens, whose ends each node tells by its own clock, by so much.
+/// Time by which a login record outlives its tokens. It covers clock skew, since each node checks
+/// token expiry with its own clock.
 const CLOCKS_DIFFER: Duration = Duration::from_mins(10);
 
-/// Keeps by what an issuer is asked again about who has just come in. The name of it, for that one's token;
-/// `None`: the issuer cannot be asked, or nothing can be written now, which keeps nobody out.
+/// Stores a new login with its refresh token, and returns the login ID for the user's token.
+/// Returns `None` if there is no refresh token or the write fails. The login succeeds either way.
 pub(crate) async fn begin(edit: Edit<'_>, arrived: &IssuerLogin) -> Option<String> {
     let Edit { node, access, deadline, actor: _ } = edit;
     let person = arrived.person();
     let (key, asked_by) = (login_cell(&person), refresh_token_cell(&person));
-    // The same person may log in elsewhere at this moment.
+    // The same user may be logging in through another node.
     let written = rewrite(node, Subject::Access, deadline, |state| {
         let life_ms = life_ms(state, &key, node.steady_time(), access.token_ttl());
         let (before, at) = held::<Login>(state, &key).unzip();
         let Some((login, token)) = access.login_of(arrived, before) else {
             return Ok((Vec::new(), None));
         };
-        // The newest login brings the newest token, whatever the issuer has answered meanwhile.
+        // The newest login's refresh token wins over any concurrent refresh.
         let token = CellWrite { expected: Expected::Any, ..put(asked_by.clone(), &token, None) };
         let writes = [put(key.clone(), &login, at), token];
         Ok::<_, Failure>((writes.map(|write| lasting(write, Some(life_ms))).into(), Some(login.id)))
@@ -58,13 +59,13 @@ pub(crate) async fn begin(edit: Edit<'_>, arrived: &IssuerLogin) -> Option<Strin
     }
 }
 
-/// For how long a cell counts yet, in milliseconds.
+/// Returns a KV entry's remaining lifetime in milliseconds.
 fn left_ms(state: &State, key: &CellKey, now: SteadyTime) -> u64 {
     let expires = state.cell(key).and_then(|cell| cell.expires);
     expires.map_or(0, |expires| expires.0.saturating_sub(now.0))
 }
 
-/// For how long a [`Login`] is to be kept: to the end of all tokens that the person has, or gets now.
+/// Returns the lifetime for a [`Login`]. It covers the user's existing tokens and one issued now.
 fn life_ms(state: &State, key: &CellKey, now: SteadyTime, token_ttl: Duration) -> u64 {
     let newest = token_ttl.saturating_add(CLOCKS_DIFFER).as_millis();
     left_ms(state, key, now).max(u64::try_from(newest).unwrap_or(u64::MAX))
@@ -74,7 +75,7 @@ async fn write(node: &Node, writes: Vec<CellWrite>, deadline: Instant) -> Result
     propose(node, Subject::Access, Command::WriteCells(writes), deadline).await.map(drop)
 }
 
-/// Asks issuers again, for as long as the server runs. Runs on every node, works on the leader.
+/// Revalidates logins until the server stops. Runs on every node but acts only on the leader.
 pub(crate) async fn follow(node: &Node, access: &Access) {
     loop {
         sleep(access.issuer_ask_every()).await;
@@ -95,9 +96,10 @@ pub(crate) async fn follow(node: &Node, access: &Access) {
     }
 }
 
-/// Asks about one person, and keeps the answer; gives why there was none.
+/// Revalidates one user's login and stores the result. Returns the error if the check failed.
 async fn ask(node: &Node, access: &Access, person: String, silences: &Silences) -> Option<String> {
-    // Another node may lead by now, and ask: some issuers end a login whose token comes twice.
+    // Leadership may have moved, and some providers revoke a login whose refresh token is used
+    // twice.
     if node.status().role != Role::Leader {
         return None;
     }
@@ -113,7 +115,7 @@ async fn ask(node: &Node, access: &Access, person: String, silences: &Silences) 
             let left_ms = node.store().look(|state| left_ms(state, &asked_by, now));
             let next = lasting(put(asked_by, &next, Some(at)), Some(left_ms));
             let written = write(node, vec![next], Instant::now() + LIMIT).await;
-            // Who has logged in again meanwhile has brought a newer one.
+            // A conflict means that a new login has stored a newer refresh token.
             return written.err().filter(|it| !is_late(it)).map(|failure| failure.to_string());
         }
         Later::Over(why) => why,
@@ -137,8 +139,8 @@ async fn ask(node: &Node, access: &Access, person: String, silences: &Silences) 
     }
 }
 
-/// Ends all tokens of a person, unless that one has logged in again since the issuer was asked by what was
-/// written at this revision.
+/// Returns the writes that revoke all of a user's tokens. There are none if a new login has
+/// replaced the refresh token that was written at revision `at`.
 fn end(
     state: &State,
     (person, at): (&str, Revision),
@@ -200,7 +202,7 @@ mod tests {
         }
     }
 
-    /// Each change of those has every caller judged anew.
+    /// Any write to an access table invalidates all cached sessions.
     #[test]
     fn what_an_issuer_is_asked_by_is_no_right() {
         assert!(login_cell("p").table.is_of_access());

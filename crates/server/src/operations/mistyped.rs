@@ -1,5 +1,5 @@
-//! What an administrator is told of a change of rights that was made, and may not be what was meant. Roles and
-//! namespaces may be named before they are there, so none of this is refused.
+//! Warnings about access control changes that look like typos. The changes still succeed, because
+//! roles and namespaces may be named before they exist.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::access::ADMIN_ROLE;
 use crate::access::records::{self, Permission, Role, User, role_cell, user_cell};
 use crate::access::{ANONYMOUS, DNS};
 
-/// Of a role that was given to a user or to an issuer's users.
+/// Warns if a role that was bound to a user or a role mapping has no permissions.
 pub(crate) fn given_role(node: &Node, role: &str) -> Option<String> {
     let state = node.store().freeze();
     permissions(&state, role).is_empty().then(|| {
@@ -25,7 +25,7 @@ pub(crate) fn given_role(node: &Node, role: &str) -> Option<String> {
     })
 }
 
-/// Of roles that a token is to have and its user has not.
+/// Warns if a token names roles that its user does not have.
 pub(crate) fn of_token(node: &Node, name: &str, roles: &BTreeSet<String>) -> Option<String> {
     let user: Option<User> = node.store().look(|state| records::read(state, &user_cell(name)));
     let held = user.map(|user| user.roles).unwrap_or_default();
@@ -38,7 +38,7 @@ pub(crate) fn of_token(node: &Node, name: &str, roles: &BTreeSet<String>) -> Opt
     })
 }
 
-/// Of a permission that was granted.
+/// Warns if a grant's role or namespace differs from an existing one only in case.
 pub(crate) fn granted(node: &Node, role: &str, permission: &Permission) -> Vec<String> {
     let state = node.store().freeze();
     let ids = state.namespaces().map(|namespace| namespace.id.as_str());
@@ -48,7 +48,7 @@ pub(crate) fn granted(node: &Node, role: &str, permission: &Permission) -> Vec<S
     other_role(&state, role).into_iter().chain(namespace).collect()
 }
 
-/// Of a permission that was taken back, where another one grants some of it on the same resource.
+/// Warns if another permission still grants part of a revoked one on the same resource.
 pub(crate) fn revoked(node: &Node, role: &str, taken: &Permission) -> Option<String> {
     let held = permissions(&node.store().freeze(), role);
     let Permission { resource, action } = held.into_iter().find(|held| held.overlaps(taken))?;
@@ -65,7 +65,7 @@ fn other_role(state: &State, role: &str) -> Option<String> {
     in_other_case("role", role, names.chain([ADMIN_ROLE, ANONYMOUS, DNS]))
 }
 
-/// Says that a known name differs from this one by letter case alone.
+/// Returns a warning if a known name differs from `name` only in case.
 fn in_other_case<'a>(
     what: &str,
     name: &str,

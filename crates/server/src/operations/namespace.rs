@@ -1,4 +1,5 @@
-//! Namespaces: names for them. A configuration needs none.
+//! Namespace records, which give a namespace ID a name and description. Configs can exist without
+//! one.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,13 @@ use super::waited::IsWaited;
 use crate::access::{Action, Area, Caller};
 use crate::failure::{Failure, Subject};
 
-/// A namespace as it is listed.
+/// A namespace as it appears in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListedNamespace {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) description: String,
-    /// Formal configurations in it.
+    /// Number of formal configs.
     pub(crate) configs: usize,
 }
 
@@ -29,7 +30,7 @@ impl ListedNamespace {
     }
 }
 
-/// Those that the caller may read.
+/// Counts, by namespace, the configs that the caller may read.
 fn counts(state: &State, caller: &Caller, is_waited: &IsWaited) -> BTreeMap<String, usize> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for (key, _) in is_waited.during(state.configs()).filter(|(key, _)| caller.sees(*key)) {
@@ -41,13 +42,13 @@ fn counts(state: &State, caller: &Caller, is_waited: &IsWaited) -> BTreeMap<Stri
     counts
 }
 
-/// Who may do something in a namespace knows of it, and who looks after all of them.
+/// Returns whether the caller has a permission in the namespace or in `cluster/namespaces`.
 fn is_shown(caller: &Caller, id: &str) -> bool {
     caller.knows(id)
         || [Action::Read, Action::Write].into_iter().any(|it| caller.may_in(Area::Namespaces, it))
 }
 
-/// The public one, then those that were made, by id: those of which the caller may know.
+/// Lists the namespaces visible to the caller: the public one, then the created ones by ID.
 pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<ListedNamespace> {
     let state = node.store().freeze();
     let counts = counts(&state, caller, is_waited);
@@ -68,8 +69,8 @@ pub(crate) fn list(node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<Li
     all.filter(|listed| is_shown(caller, &listed.id)).collect()
 }
 
-/// The ids and names of those that were made or hold configurations, the public one first, of which the caller may
-/// know.
+/// Returns the IDs and names of the visible namespaces that were created or contain configs,
+/// starting with the public one.
 pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
     let state = node.store().freeze();
     let mut all: BTreeMap<String, String> = used(&state).map(|id| (id.clone(), id)).collect();
@@ -82,7 +83,8 @@ pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
     all.filter(|(id, _)| is_shown(caller, id)).collect()
 }
 
-/// Those that hold configurations: from each it goes on behind it, and looks at no other key.
+/// Returns the namespaces that contain configs. It seeks past each one, so it reads one key per
+/// namespace.
 fn used(state: &State) -> impl Iterator<Item = String> {
     let mut after = None;
     std::iter::from_fn(move || {
@@ -93,7 +95,7 @@ fn used(state: &State) -> impl Iterator<Item = String> {
     })
 }
 
-/// How many configurations there are in each that the caller may read. Walks over all.
+/// Counts, by namespace, the configs that the caller may read. Scans all configs.
 pub(crate) fn config_counts(
     node: &Node,
     caller: &Caller,
@@ -102,16 +104,16 @@ pub(crate) fn config_counts(
     counts(&node.store().freeze(), caller, is_waited)
 }
 
-/// Whether it is the public one or was made, as far as the caller may know.
+/// Returns whether a namespace is public or was created, and is visible to the caller.
 pub(crate) fn exists(node: &Node, caller: &Caller, id: &NamespaceId) -> bool {
     let is_there = id.as_str() == PUBLIC_NAMESPACE || node.store().freeze().namespace(id).is_some();
     is_there && is_shown(caller, id.as_str())
 }
 
-/// Makes a namespace.
+/// Creates a namespace.
 ///
 /// # Errors
-/// [`Failure::Exists`] when there is one; others.
+/// [`Failure::Exists`] if it already exists, or a write failure.
 pub(crate) async fn create(
     node: &Node,
     id: NamespaceId,
@@ -123,10 +125,10 @@ pub(crate) async fn create(
     propose(node, Subject::Namespace(id), Command::SetNamespace(set), deadline).await
 }
 
-/// Changes the texts of a namespace.
+/// Updates a namespace's name and description.
 ///
 /// # Errors
-/// [`Failure::Absent`] when there is none; others.
+/// [`Failure::Absent`] if it does not exist, or a write failure.
 pub(crate) async fn edit(
     node: &Node,
     id: NamespaceId,
@@ -138,8 +140,8 @@ pub(crate) async fn edit(
     propose(node, Subject::Namespace(id), Command::SetNamespace(set), deadline).await
 }
 
-/// Whether a namespace has gray releases in force, which may stand without a formal content. Not asked when the
-/// removal is applied: earlier releases do not look for them.
+/// Returns whether a namespace has active gray releases, which can exist without a formal config.
+/// This is checked before proposing, because older releases do not check it during apply.
 async fn holds_releases(node: &Node, id: &NamespaceId, deadline: Instant) -> Result<bool, Failure> {
     node.read_barrier(deadline).await.map_err(Failure::Read)?;
     let state = node.store().freeze();
@@ -148,11 +150,11 @@ async fn holds_releases(node: &Node, id: &NamespaceId, deadline: Instant) -> Res
     Ok(is_held && state.namespace(id).is_some())
 }
 
-/// Removes a namespace; what is in it stays and can be read.
+/// Removes a namespace record. Its configs remain readable.
 ///
 /// # Errors
-/// [`Failure::InUse`] when it holds configurations and this is not forced; [`Failure::Absent`];
-/// others.
+/// [`Failure::InUse`] if it contains configs and `force` is false, [`Failure::Absent`] if it does
+/// not exist, or a write failure.
 pub(crate) async fn remove(
     node: &Node,
     id: NamespaceId,

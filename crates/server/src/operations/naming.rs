@@ -1,5 +1,5 @@
-//! Services and their instances, whatever the dialect. Ephemeral instances are written
-//! to this node's registry and are there at once; what the cluster agrees upon is written to cells.
+//! Protocol-independent operations on services and instances. Ephemeral instances go to this node's
+//! registry and are visible at once. Everything else is replicated as KV entries.
 
 pub(crate) mod agreed;
 pub(crate) mod clients;
@@ -20,25 +20,25 @@ use tokio::time::Instant;
 use super::config::propose;
 use crate::failure::{Failure, Subject};
 
-/// Why something of naming is not done: the reference's own code and text, or a failed write.
+/// The reason a naming operation failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NamingError {
-    /// Refused by a rule.
+    /// The request was rejected, with Nacos's code and message.
     #[error("{text}")]
     Refused {
         /// The HTTP status.
         status: StatusCode,
-        /// The reference's code.
+        /// Nacos's error code.
         code: NamingCode,
-        /// For the client.
+        /// The message for the client.
         text: String,
     },
-    /// The cluster did not agree.
+    /// A replicated read or write failed.
     #[error(transparent)]
     Failed(#[from] Failure),
 }
 
-/// Codes of naming with their texts.
+/// Nacos's error codes for naming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NamingCode {
     NotFound,
@@ -54,7 +54,7 @@ pub(crate) enum NamingCode {
 }
 
 impl NamingCode {
-    /// Number and text.
+    /// Returns the numeric code and its message.
     pub(crate) const fn row(self) -> (u32, &'static str) {
         match self {
             Self::NotFound => (20004, "resource not found"),
@@ -72,23 +72,23 @@ impl NamingCode {
 }
 
 impl NamingError {
-    /// 400 with a code.
+    /// Creates an error with status 400.
     pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
         Self::Refused { status: StatusCode::BAD_REQUEST, code, text: text.into() }
     }
 
-    /// 404 with a code.
+    /// Creates an error with status 404.
     pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
         Self::Refused { status: StatusCode::NOT_FOUND, code, text: text.into() }
     }
 
-    /// What the reference throws in the middle of its work: its text says so.
+    /// Creates an error in the format of an exception that Nacos throws while it handles a request.
     pub(crate) fn thrown(text: &str) -> Self {
         Self::new(NamingCode::Server, format!("errCode: 400, errMsg: {text} "))
     }
 }
 
-/// Checks and writes cells, all or none.
+/// Proposes KV writes as one transaction.
 async fn write_cells(
     node: &Node,
     service: &ServiceKey,

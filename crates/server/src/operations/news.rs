@@ -1,9 +1,9 @@
-//! What happened lately, for pages that wait for it: they hear which configurations and services to read
-//! again, and no contents.
+//! The change feed for the console. It tells pages which configs and services to reload, and
+//! carries no content.
 //!
-//! What was written of configurations is in their history, the same at every node. Everything else is noted
-//! here, each thing once with the number of its last change: a page that has not asked for long, or asked
-//! another node, may hear of it twice and never too little.
+//! Config changes come from the history, which is the same on every node. All other changes are
+//! recorded here, once per subject with the sequence number of its last change. A page that was
+//! idle or switched nodes may see an event twice, but never misses one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,44 +25,45 @@ use tokio::time::interval;
 
 use crate::access::{Action, Area, Caller};
 
-/// How often it is looked whether there is anything new: a busy cluster wakes a page no more often.
+/// Interval between checks for changes, which also limits how often a page is woken.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The members are looked at each time that this many looks are over.
+/// Membership is checked once per this many intervals.
 const MEMBERS_EVERY: u32 = 4;
-/// Things that are noted; more, and the oldest are forgotten.
+/// Maximum number of recorded subjects. The oldest are evicted.
 const KEPT: usize = 10_000;
-/// Records of the history that one answer looks through.
+/// Maximum number of history entries scanned for one response.
 const MOST_RECORDS: usize = 1000;
-/// Numbers are microseconds of steady time, of which nodes differ by less than this.
+/// Maximum clock difference between nodes. Sequence numbers are microseconds of monotonic cluster
+/// time.
 const SKEW: u64 = 5_000_000;
-/// What is longer ago is not told one by one.
+/// Cursor age in microseconds beyond which config changes are not listed individually.
 const TOLD_FOR: u64 = 300_000_000;
 
-/// A thing that changes and is no configuration.
+/// The subject of an event other than a config change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Thing {
     Service(ServiceKey),
-    /// Any of them.
+    /// Any service may have changed.
     Services,
     Namespaces,
-    /// Who they are, leads and answers.
+    /// The members, their reachability or the leader.
     Members,
-    /// Who may do what.
+    /// The access control records.
     Access,
 }
 
-/// Up to where somebody has heard.
+/// A client's position in the feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NewsCursor {
-    /// Of which cluster: a backup that is restored makes another, whose revisions may have been heard of before.
+    /// The cluster ID. A restore creates a new cluster, which can reuse revision numbers.
     pub(crate) cluster: u64,
     pub(crate) revision: Revision,
     pub(crate) number: u64,
-    /// Whose number it is: one process of a node.
+    /// The node process that issued `number`.
     pub(crate) by: SetId,
 }
 
-/// Lists that are to be read again as a whole.
+/// A list that the client must reload completely.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StaleList {
     Configs,
@@ -72,24 +73,24 @@ pub(crate) enum StaleList {
     Access,
 }
 
-/// What somebody has not heard yet.
+/// The changes since a cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnheardNews {
     pub(crate) heard: NewsCursor,
-    /// With the revisions that wrote them last.
+    /// The changed configs, each with its latest revision.
     pub(crate) configs: BTreeMap<GroupKey, Revision>,
     pub(crate) services: BTreeSet<ServiceKey>,
     pub(crate) again: BTreeSet<StaleList>,
 }
 
 impl UnheardNews {
-    /// Nothing since.
+    /// Returns a result without changes.
     pub(crate) fn nothing(heard: NewsCursor) -> Self {
         let (configs, services) = (BTreeMap::new(), BTreeSet::new());
         Self { heard, configs, services, again: BTreeSet::new() }
     }
 
-    /// All that there is.
+    /// Returns a result that marks every list as stale.
     fn anew(heard: NewsCursor) -> Self {
         let again = [
             StaleList::Configs,
@@ -112,14 +113,14 @@ struct NewsIndex {
     numbers: BTreeMap<Thing, u64>,
     things: BTreeMap<u64, Thing>,
     last: u64,
-    /// Things with numbers up to this may be forgotten.
+    /// Events up to this sequence number may have been evicted.
     forgotten: u64,
 }
 
 impl NewsIndex {
     fn note(&mut self, thing: Thing, now: u64) {
         self.reset_if_ahead(now);
-        // Each change has a number of its own.
+        // Keep sequence numbers unique.
         self.last = now.max(self.last + 1);
         if let Some(before) = self.numbers.insert(thing.clone(), self.last) {
             self.things.remove(&before);
@@ -133,7 +134,7 @@ impl NewsIndex {
         }
     }
 
-    /// Time passes: whoever looks now has heard up to here, and what comes has a larger number.
+    /// Advances the sequence to `now` and returns it as a cursor. Later events get larger numbers.
     fn pass(&mut self, now: u64) -> u64 {
         self.reset_if_ahead(now);
         self.last = self.last.max(now);
@@ -148,20 +149,20 @@ impl NewsIndex {
         }
     }
 
-    /// Number of the last change.
+    /// Returns the sequence number of the last change.
     fn newest(&self) -> u64 {
         self.things.last_key_value().map_or(self.forgotten, |(number, _)| *number)
     }
 
-    /// What came before is not told one by one.
+    /// Discards all events, so that older cursors get a full reload.
     fn forget(&mut self, now: u64) {
         let now = now.max(self.last + 1);
         *self = Self { last: now, forgotten: now, ..Self::default() };
     }
 
-    /// Adds what has a larger number to what is told.
+    /// Adds the events after the sequence number `after` to `told`.
     fn tell(&self, after: u64, caller: &Caller, told: &mut UnheardNews) {
-        // Numbers that are yet to come are of a process whose time ran ahead.
+        // A cursor in the future comes from a process whose clock was ahead.
         if after < self.forgotten || after > self.last {
             told.again.extend([
                 StaleList::Services,
@@ -189,14 +190,14 @@ impl NewsIndex {
     }
 }
 
-/// See the module.
+/// This node's change feed.
 #[derive(Debug)]
 pub(crate) struct News {
     node: Node,
     noted: Mutex<NewsIndex>,
-    /// Of this node; 0: not known yet.
+    /// The cluster ID, or 0 if it is not known yet.
     cluster: AtomicU64,
-    /// The newest history record, and the number of the last change.
+    /// The ID of the newest history entry, and the sequence number of the last change.
     newest: watch::Sender<(u64, u64)>,
 }
 
@@ -204,7 +205,7 @@ impl News {
     pub(crate) fn new(node: Node) -> Self {
         let (noted, cluster, newest) = Default::default();
         let news = Self { node, noted, cluster, newest };
-        // Nobody knows what happened before.
+        // Changes from before this process started are unknown.
         let now = news.now();
         news.noted.lock().forget(now);
         news
@@ -227,27 +228,27 @@ impl News {
         id
     }
 
-    /// Something has changed and can be read.
+    /// Records a change. Call it once the change is visible to reads.
     pub(crate) fn note(&self, thing: Thing) {
         let now = self.now();
         self.noted.lock().note(thing, now);
     }
 
-    /// Wakes whoever waits when there is something new.
+    /// Returns a receiver that is woken when there are new events.
     pub(crate) fn subscribe(&self) -> watch::Receiver<(u64, u64)> {
         self.newest.subscribe()
     }
 
-    /// Where things stand.
+    /// Returns a cursor for the current position.
     pub(crate) fn heard(&self) -> NewsCursor {
-        // The revision first: what is written after it is told.
+        // Read the revision first, so that any later write is reported.
         let revision = self.node.store().revision();
         let (now, by) = (self.now(), self.node.naming().me());
         let number = self.noted.lock().pass(now);
         NewsCursor { cluster: self.cluster(), revision, number, by }
     }
 
-    /// What a caller has not heard yet and may know.
+    /// Returns the changes since a cursor that the caller may see.
     pub(crate) fn since(&self, heard: NewsCursor, caller: &Caller) -> UnheardNews {
         let cluster = self.cluster();
         if heard.cluster != cluster {
@@ -264,7 +265,7 @@ impl News {
         let after = if is_own { heard.number } else { heard.number.saturating_sub(SKEW) };
         let mut told = UnheardNews::nothing(NewsCursor {
             cluster,
-            // A node that is behind does not tell again what another has told.
+            // A lagging node must not move the cursor back, which would repeat events.
             revision: state.header().revision.max(heard.revision),
             number: noted.pass(now),
             by,
@@ -282,7 +283,7 @@ impl News {
     }
 }
 
-/// The configurations that were written after a revision; `None`: the history does not have them all.
+/// Returns the configs written after a revision, or `None` if the history does not cover them all.
 fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey, Revision>> {
     let mut written = BTreeMap::new();
     if state.header().revision <= revision {
@@ -297,18 +298,18 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
             is_whole = true;
             break;
         }
-        // The newest comes first.
+        // Entries are visited newest first.
         written.entry(record.key.clone()).or_insert(record.revision);
         oldest = Some(record.id);
     }
-    // None has gone in front of the first that ever was.
+    // If the scan reached entry 1, nothing has been trimmed.
     (is_whole || oldest.is_none_or(|id| id == 1)).then_some(written)
 }
 
-/// What was there at the last look.
+/// The state at the previous check.
 #[derive(Debug, Default)]
 struct LastLook {
-    /// Before, steady time may jump, and numbers with it.
+    /// Whether the node has started. Until then, cluster time and sequence numbers can jump.
     has_started: bool,
     revision: Revision,
     namespaces: Vec<Arc<Namespace>>,
@@ -355,7 +356,7 @@ impl News {
     }
 }
 
-/// Looks for what nobody notes, and wakes those who wait, for as long as the server runs.
+/// Polls for changes that have no event of their own and wakes subscribers, until the server stops.
 pub(crate) async fn tend(news: Arc<News>) {
     let mut looks = interval(LOOK_EVERY);
     let mut looked = LastLook::default();
@@ -442,7 +443,7 @@ mod tests {
         assert_eq!((since(&trimmed, 3), since(&trimmed, 4)), (None, Some("a5".to_owned())));
     }
 
-    /// The same state, which says that it is at a revision.
+    /// Returns a copy of the state that is marked as being at `revision`.
     fn mark(state: &State, revision: u64) -> State {
         let store = Store::new(state.clone());
         store.apply().mark(1, revision - 1, Revision(revision));
@@ -464,7 +465,7 @@ mod tests {
         for elsewhere in [9, 22] {
             assert_eq!(told(&noted, elsewhere), (Vec::new(), 4));
         }
-        // However long nothing happens, whoever listens has heard up to now.
+        // The cursor advances even when nothing changes.
         assert_eq!((noted.pass(900), noted.newest()), (900, 21));
         noted.note(service("d"), 900);
         assert_eq!(told(&noted, 900), (vec!["d".to_owned()], 0));

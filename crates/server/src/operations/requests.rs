@@ -1,4 +1,4 @@
-//! A publish as all dialects ask for it.
+//! The protocol-independent publish request, and conversions of config metadata.
 
 use bytes::Bytes;
 use quorate_core::command::{
@@ -12,39 +12,38 @@ use quorate_core::kind::gray::Rule;
 use crate::access::{Allowed, Write};
 use crate::archive::Item;
 
-/// A publish whose key and content were checked.
+/// A publish request with a validated key and content.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PublishRequest {
-    /// Which configuration.
     pub(crate) key: Allowed<Write, GroupKey>,
-    /// In an allocation of its own and of its size: it goes into the log and the store.
+    /// The content in its own exact-size allocation, because the log and the store retain it.
     pub(crate) content: Bytes,
-    /// Of `content`.
+    /// MD5 of `content`.
     pub(crate) md5: Md5,
-    /// Declared type.
+    /// The declared content type.
     pub(crate) content_type: ContentType,
-    /// Descriptive fields; their limits are checked by [`publish`].
+    /// The config metadata. [`super::config::check_fields`] checks its limits.
     pub(crate) describe: Describe,
-    /// Who asked.
+    /// The author.
     pub(crate) writer: Writer,
-    /// For compare-and-set.
+    /// The expected MD5 for compare-and-set.
     pub(crate) expected: Option<ExpectedMd5>,
-    /// For whom: everybody, or the clients inside a rule.
+    /// The targeting rule of a gray release, or `None` for a formal publish.
     pub(crate) rule: Option<Rule>,
-    /// Whether it must exist.
+    /// Whether the config must or must not exist.
     pub(crate) presence: Presence,
-    /// Why.
+    /// The kind of operation to record in the history.
     pub(crate) cause: Cause,
 }
 
 impl PublishRequest {
-    /// A text for everybody, whatever is there, with nothing said about it.
+    /// Creates an unconditional formal publish without metadata.
     pub(crate) fn new(key: Allowed<Write, GroupKey>, content: Bytes, writer: Writer) -> Self {
         let md5 = Md5::of(&content);
         Self::known(key, (content, md5), ContentType::default(), writer)
     }
 
-    /// The same for a content whose md5 is known.
+    /// Like [`Self::new`], but with a known MD5 and content type.
     fn known(
         key: Allowed<Write, GroupKey>,
         (content, md5): (Bytes, Md5),
@@ -65,23 +64,24 @@ impl PublishRequest {
         }
     }
 
-    /// The content and type of a configuration that is there.
+    /// Creates a request with the content and type of an existing config.
     pub(crate) fn copy_of(
         key: Allowed<Write, GroupKey>,
         datum: &ConfigDatum,
         writer: Writer,
     ) -> Self {
-        // Of its own: the datum's content is a part of its allocation.
+        // Copy the content, which is a slice of the stored entry's larger allocation.
         let content = Bytes::copy_from_slice(&datum.content());
         Self::known(key, (content, datum.md5()), datum.content_type(), writer)
     }
 
-    /// Whether it is checked by the type of what is there: it says none, or is a release, which has none.
+    /// Returns whether validation uses the stored content type. That is the case for a request
+    /// without a type, and for a gray release.
     pub(crate) const fn needs_held_type(&self) -> bool {
         self.describe.keeps_type || self.rule.is_some()
     }
 
-    /// What is proposed.
+    /// Converts the request to the command to propose.
     pub(crate) fn into_command(mut self) -> Command {
         let Some(rule) = self.rule.take() else {
             return Command::Publish(self.into_publish());
@@ -100,7 +100,7 @@ impl PublishRequest {
         })
     }
 
-    /// The same for everybody, whatever its rule.
+    /// Converts the request to a formal publish, ignoring any rule.
     pub(crate) fn into_publish(self) -> Publish {
         let PublishRequest {
             key,
@@ -119,13 +119,13 @@ impl PublishRequest {
     }
 }
 
-/// Several publishes as the parts of a change.
+/// Converts publish requests to the parts of an atomic change.
 pub(crate) fn items(requests: Vec<PublishRequest>) -> Allowed<Write, Vec<ChangeItem>> {
     let items = requests.into_iter().map(|it| ChangeItem::Publish(it.into_publish()));
     Allowed::by_server(items.collect())
 }
 
-/// All that is said of a configuration that is there, for a copy.
+/// Returns all metadata of a stored config.
 pub(crate) fn described(datum: &ConfigDatum) -> Describe {
     let detail = datum.detail();
     Describe {
@@ -140,13 +140,13 @@ pub(crate) fn described(datum: &ConfigDatum) -> Describe {
     }
 }
 
-/// What a clone keeps of it: not the tags, nor use, effect and schema.
+/// Returns the metadata that a clone keeps, which excludes tags, use, effect and schema.
 pub(crate) fn cloned(datum: &ConfigDatum) -> Describe {
     let (used_for, effect, schema) = Default::default();
     Describe { tags: None, used_for, effect, schema, ..described(datum) }
 }
 
-/// A configuration as an archive has it.
+/// Converts a config to an archive item.
 pub(crate) fn archived(key: &GroupKey, datum: &ConfigDatum) -> Item {
     let Describe { app, tags, description, encrypted_data_key, .. } = described(datum);
     Item {
@@ -161,7 +161,7 @@ pub(crate) fn archived(key: &GroupKey, datum: &ConfigDatum) -> Item {
     }
 }
 
-/// The content that an archive has of a configuration, with its type and what is said of it.
+/// Splits an archive item into content, type and metadata.
 pub(crate) fn unarchived(item: Item) -> (Bytes, ContentType, Describe) {
     let Item { group: _, data_id: _, content, kind, app, tags, description, encrypted_data_key } =
         item;
@@ -169,8 +169,8 @@ pub(crate) fn unarchived(item: Item) -> (Bytes, ContentType, Describe) {
     (content, ContentType::parse_or_text(&kind), describe)
 }
 
-/// The type that a publish says, if it says one that there is, and its descriptive fields. `text` gives what was
-/// sent under a name; dialects call the tags differently.
+/// Reads a request's content type, if it is valid, and its metadata. `text` looks up a parameter,
+/// and `tags` is the protocol's name for the tags parameter.
 pub(crate) fn read_described<E>(
     tags: &str,
     text: impl Fn(&str) -> Result<Option<String>, E>,
@@ -189,7 +189,7 @@ pub(crate) fn read_described<E>(
     Ok((content_type, describe))
 }
 
-/// The rule of a publish that names addresses, which go first, or a tag.
+/// Returns the gray release rule for a request's beta IPs or tag. Beta IPs take precedence.
 pub(crate) fn rule(beta_ips: Option<&str>, tag: Option<&str>) -> Option<Rule> {
     let filled = |text: Option<&str>| text.filter(|text| !text.trim().is_empty()).map(Box::from);
     let beta = filled(beta_ips).map(Rule::Beta);

@@ -1,5 +1,5 @@
-//! What is agreed upon is changed upon what this node has read. When somebody else was faster, the change is made anew
-//! upon what that one wrote.
+//! Optimistic read-modify-write of replicated state. On a conflict, reads the state again and
+//! retries until the deadline.
 
 use quorate_core::command::Command;
 use quorate_core::kind::cell::CellWrite;
@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::config::propose;
 use crate::failure::{Failure, Subject};
 
-/// Writes what `decide` makes of the state, all or none, and gives what it said with the revision. No writes:
-/// all is as it should be.
+/// Atomically commits the writes that `decide` derives from the state, and returns its result with
+/// the revision. If there are no writes, nothing is proposed.
 ///
 /// # Errors
 /// Those of `decide`, and [`Failure`] of the write.
@@ -29,7 +29,8 @@ pub(crate) async fn rewrite<T, E: From<Failure>>(
     compare_and_set(node, subject, deadline, as_command).await
 }
 
-/// The same for any command that says what it expects to be there. `None`: all is as it should be.
+/// Like [`rewrite`], but for any command that has preconditions. If `decide` returns no command,
+/// nothing is proposed.
 ///
 /// # Errors
 /// Those of `decide`, and [`Failure`] of the write.
@@ -44,14 +45,14 @@ pub(crate) async fn compare_and_set<T, E: From<Failure>>(
         let Some(command) = command else { return Ok((done, node.store().revision())) };
         match propose(node, subject.clone(), command, deadline).await {
             Ok(reply) => return Ok((done, reply.revision)),
-            // This node has applied what the other one wrote.
+            // This node has applied the conflicting write, so the retry sees it.
             Err(failure) if is_late(&failure) && Instant::now() < deadline => {}
             Err(failure) => return Err(failure.into()),
         }
     }
 }
 
-/// Whether somebody else was faster.
+/// Returns whether a failure is a conflict with a concurrent write.
 pub(crate) const fn is_late(failure: &Failure) -> bool {
     matches!(failure, Failure::CasMismatch { .. } | Failure::Exists { .. } | Failure::Absent { .. })
 }

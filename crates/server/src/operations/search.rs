@@ -1,5 +1,5 @@
-//! Finding configurations by what is known of them. Reads a frozen copy of the state: a search
-//! holds nothing up, and the caller runs it off the request threads.
+//! Searches configs by key, metadata and content. A search reads a snapshot, so it does not block
+//! writes. Callers run it on a blocking thread.
 
 use std::collections::BTreeSet;
 
@@ -13,25 +13,25 @@ use super::waited::IsWaited;
 use crate::access::Caller;
 use crate::text::pattern::covers;
 
-/// How one text is matched.
+/// A filter on one string field.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) enum TextMatcher {
-    /// Anything.
+    /// Matches any string.
     #[default]
     Any,
-    /// This text.
+    /// Matches exactly this string.
     Exact(String),
-    /// A pattern with `*` for any characters.
+    /// A glob in which `*` matches any characters.
     Like(String),
 }
 
 impl TextMatcher {
-    /// Blank matches anything.
+    /// Creates an exact matcher. A blank string matches anything.
     pub(crate) fn exact(text: &str) -> Self {
         if text.trim().is_empty() { Self::Any } else { Self::Exact(text.to_owned()) }
     }
 
-    /// Blank matches anything; without a `*` the text itself.
+    /// Creates a glob matcher. A blank string matches anything.
     pub(crate) fn like(text: &str) -> Self {
         if text.trim().is_empty() { Self::Any } else { Self::Like(text.to_owned()) }
     }
@@ -45,16 +45,15 @@ impl TextMatcher {
     }
 }
 
-/// In which namespaces is looked.
+/// The namespaces to search.
 #[derive(Debug, Clone)]
 pub(crate) enum Within {
-    /// In this one.
     One(NamespaceId),
-    /// In all whose id matches.
+    /// All namespaces whose ID matches.
     Matching(TextMatcher),
 }
 
-/// What is looked for.
+/// The criteria of a search.
 #[derive(Debug, Clone)]
 pub(crate) struct Filter {
     pub(crate) within: Within,
@@ -62,9 +61,9 @@ pub(crate) struct Filter {
     pub(crate) group: TextMatcher,
     pub(crate) app: TextMatcher,
     pub(crate) content: TextMatcher,
-    /// One of these tags; none: any.
+    /// At least one tag must match. An empty list matches any config.
     pub(crate) tags: Vec<TextMatcher>,
-    /// One of these types; none: any.
+    /// The allowed content types. An empty list allows all.
     pub(crate) types: Vec<String>,
 }
 
@@ -91,10 +90,11 @@ impl Filter {
     }
 }
 
-/// A configuration that was found.
+/// A matching config.
 pub(crate) type SearchHit = (GroupKey, ConfigDatum);
 
-/// What matches and the caller may read, by namespace, group and data id. Pages count from 1.
+/// Returns one page of the matching configs that the caller may read, ordered by namespace, group
+/// and data ID. Page numbers start at 1.
 pub(crate) fn search(
     node: &Node,
     caller: &Caller,
@@ -126,7 +126,7 @@ pub(crate) fn search(
     page
 }
 
-/// The configurations of a namespace that the caller may read.
+/// Returns the configs of a namespace that the caller may read.
 pub(crate) fn of_namespace(
     node: &Node,
     caller: &Caller,
@@ -138,7 +138,8 @@ pub(crate) fn of_namespace(
     all.map(|(key, datum)| (key.clone(), datum.clone())).collect()
 }
 
-/// The first keys of a namespace that are wanted, by group and data id: judged by whoever asks.
+/// Returns the first `most` keys of a namespace that pass `is_wanted`, ordered by group and data
+/// ID. The predicate is responsible for authorization.
 pub(crate) fn keys(
     node: &Node,
     namespace: &NamespaceId,
@@ -150,16 +151,16 @@ pub(crate) fn keys(
     keys.filter(|key| is_wanted(key)).take(most).cloned().collect()
 }
 
-/// A number that stands for a configuration where the reference has the number of a row: made of
-/// its key, so that all nodes agree on it and it stays.
+/// Returns the number that stands in for Nacos's database row ID. It is derived from the key, so it
+/// is stable and the same on all nodes.
 pub(crate) fn id_of(key: &GroupKey) -> u64 {
     let Md5(digest) = Md5::of(key.as_str().as_bytes());
     let first = digest.first_chunk().copied().unwrap_or_default();
-    // Positive as a signed number, which is what clients read it as.
+    // Clients parse it as a signed integer, so keep it positive.
     u64::from_be_bytes(first) >> 1
 }
 
-/// The configurations with these numbers that the caller may read, in one namespace or in all.
+/// Returns the configs with these IDs that the caller may read, optionally within one namespace.
 pub(crate) fn by_ids(
     node: &Node,
     caller: &Caller,

@@ -1,5 +1,5 @@
-//! What the leader does by itself about who may do what: now and then it has tokens signed with another key,
-//! and it removes tokens and logins that have ended.
+//! Access control maintenance on the leader: rotates the token signing key, and removes expired
+//! tokens and logins.
 
 use std::time::Duration;
 
@@ -19,15 +19,15 @@ use crate::access::records::{self, Chosen, LOGIN, Mode, mode_cell, salts_cell};
 use crate::audit::Actor;
 use crate::failure::{Failure, Subject};
 
-/// A key signs for so long: who has got hold of one has it to the end.
+/// Rotation interval of the signing key, which limits how long a leaked key is useful.
 const KEY_FOR: Duration = Duration::from_hours(90 * 24);
 const LOOK_EVERY: Duration = Duration::from_mins(1);
-/// How long a write may take.
+/// Timeout of a write.
 const LIMIT: Duration = Duration::from_secs(5);
-/// Removed in one write.
+/// Maximum number of entries removed by one write.
 const AT_ONCE: usize = 1000;
 
-/// Runs on every node, works on the leader.
+/// Runs the maintenance loop. It runs on every node but acts only on the leader.
 pub(crate) async fn tend(node: &Node, access: &Access) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -39,7 +39,7 @@ pub(crate) async fn tend(node: &Node, access: &Access) {
         if !writes.is_empty() {
             let command = Command::WriteCells(writes);
             match propose(node, Subject::Access, command, Instant::now() + LIMIT).await {
-                // One of them was written anew at this moment: the others go next time.
+                // `Exists` means that an entry was just rewritten. The next run removes the others.
                 Ok(_) | Err(Failure::Exists { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot remove expired tokens, logins and services")
@@ -57,7 +57,7 @@ pub(crate) async fn tend(node: &Node, access: &Access) {
     }
 }
 
-/// Removals of what has ended, if nobody has written it anew.
+/// Returns the writes that remove expired entries, unless they have been rewritten.
 fn ended(state: &State, now: SteadyTime) -> Vec<CellWrite> {
     let is_over =
         |(key, cell): (&CellKey, &std::sync::Arc<Cell>)| (!cell.is_alive(now)).then(|| key.clone());
@@ -65,7 +65,7 @@ fn ended(state: &State, now: SteadyTime) -> Vec<CellWrite> {
         (Table::Token, ""),
         (Table::Access, LOGIN),
         (Table::Audit, LOGIN),
-        // Those that are known for a while after their last instance.
+        // Services that are retained briefly after their last instance is removed.
         (Table::Service, ""),
     ];
     let kept = kept.into_iter().flat_map(|(table, prefix)| state.cells_under(table, prefix));
@@ -74,11 +74,11 @@ fn ended(state: &State, now: SteadyTime) -> Vec<CellWrite> {
     over.take(AT_ONCE).map(gone).collect()
 }
 
-/// Whether tokens count, and the same key has signed them for long.
+/// Returns whether authentication is on and the signing key is due for rotation.
 fn is_key_old(state: &State, now: SteadyTime) -> bool {
     let chosen: Option<Chosen> = records::read(state, &mode_cell());
     let do_count = chosen.and_then(|it| it.mode).is_some_and(|mode| mode != Mode::Off);
-    // The first key is as old as the choice.
+    // The first key dates from when the auth mode was set.
     let since = state.cell(&salts_cell()).or_else(|| state.cell(&mode_cell()));
     let age_ms = since.map_or(0, |cell| now.0.saturating_sub(cell.modified.0));
     do_count && Duration::from_millis(age_ms) >= KEY_FOR

@@ -1,6 +1,5 @@
-//! What a namespace demands of the contents that are published into it: to be well-formed by their
-//! type, to hold to a JSON Schema. Off until the namespace has a configuration
-//! [`RULES_DATA_ID`] in the group [`RULES_GROUP`], which says it:
+//! Per-namespace content validation: syntax checks by content type, and JSON Schema. It is enabled
+//! by publishing the rules as [`RULES_DATA_ID`] in the group [`RULES_GROUP`]:
 //!
 //! ```json
 //! {
@@ -9,8 +8,8 @@
 //! }
 //! ```
 //!
-//! The rules are a configuration like any other: replicated, with a history, applied from the
-//! publish after the one that this node has applied them at.
+//! The rules are an ordinary config, so they are replicated and have a history. A node uses new
+//! rules as soon as it has applied them.
 
 mod redaction;
 mod wellformed;
@@ -31,16 +30,16 @@ use super::search::TextMatcher;
 use crate::access::rules::RULES_GROUP;
 use crate::failure::Failure;
 
-/// The data id of a namespace's rules.
+/// The data ID of a namespace's rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
 
-/// Rules that are kept ready for use; more are read again each time.
+/// Maximum number of cached rule sets. At the limit the cache is cleared.
 const KEPT: usize = 64;
 
-/// Above this a check leaves the request threads.
+/// Content above this size is validated on a blocking thread.
 const LARGE_BYTES: usize = 64 * 1024;
 
-/// Mistakes that a refusal names.
+/// Maximum number of schema violations that an error lists.
 const NAMED_MISTAKES: usize = 3;
 
 #[derive(Deserialize)]
@@ -65,7 +64,7 @@ fn any() -> String {
     "*".to_owned()
 }
 
-/// The rules of a namespace, ready for use.
+/// The compiled rules of a namespace.
 #[derive(Debug)]
 struct Rules {
     well_formed: Vec<ContentType>,
@@ -74,7 +73,7 @@ struct Rules {
 
 impl Rules {
     fn read(content: &[u8]) -> Result<Self, String> {
-        // An object it must be: a list of fields in their order would do, too.
+        // Parse as a map first, because serde would also accept an array for a struct.
         let object: Map<String, Value> =
             serde_json::from_slice(content).map_err(|error| error.to_string())?;
         let RulesDocument { well_formed, schemas } =
@@ -90,8 +89,8 @@ impl Rules {
         let schemas = schemas
             .into_iter()
             .map(|Attached { data_id, group, schema }| {
-                // Patterns without look-around take time linear in the text; references are to the
-                // schema itself, for nothing is fetched.
+                // This regex engine has no look-around and runs in linear time. References must
+                // stay within the schema, because nothing is fetched.
                 let options = jsonschema::options().with_pattern_options(PatternOptions::regex());
                 let validator = options
                     .build(&schema)
@@ -102,8 +101,10 @@ impl Rules {
         Ok(Self { well_formed, schemas })
     }
 
+    /// Validates content against the rules.
+    ///
     /// # Errors
-    /// What is wrong with the content.
+    /// A description of the violation.
     fn check(&self, key: &GroupKey, kind: ContentType, content: &[u8]) -> Result<(), String> {
         let covers = |(data_id, group, _): &&(TextMatcher, TextMatcher, Validator)| {
             data_id.matches(key.data_id()) && group.matches(key.group())
@@ -138,12 +139,12 @@ impl Rules {
     }
 }
 
-/// Where in a document.
+/// Formats a JSON Pointer, showing the root as `/`.
 fn at(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
 
-/// Rules by the md5 of their text: reading one text twice gives the same.
+/// Cache of compiled rules, by the MD5 of their source.
 static READY: Mutex<BTreeMap<[u8; 16], Arc<Rules>>> = Mutex::new(BTreeMap::new());
 
 fn ready(md5: Md5, content: &[u8]) -> Result<Arc<Rules>, String> {
@@ -163,32 +164,33 @@ fn key_of_rules(of: &GroupKey) -> Option<GroupKey> {
     GroupKey::parse(of.namespace(), RULES_GROUP, RULES_DATA_ID).ok()
 }
 
-/// Whether the namespace of a configuration demands anything of it, as far as this node knows.
+/// Returns whether validation rules apply to a config, according to this node's state.
 pub(crate) fn counts_for(node: &Node, key: &GroupKey) -> bool {
     key_of_rules(key).is_some_and(|rules| rules != *key && node.store().md5(&rules).is_some())
 }
 
-/// What keeps a content from being read as its type, and where.
+/// A syntax error and its position.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mistake {
     pub(crate) text: String,
-    /// From 1.
+    /// The line, starting at 1.
     pub(crate) line: usize,
-    /// UTF-16 units from 1.
+    /// The column in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
 }
 
-/// Looks at a draft, whatever its namespace demands. Takes as long as reading it.
+/// Checks a draft's syntax, regardless of the namespace's rules. Runs the parser on this thread.
 pub(crate) fn mistake(kind: ContentType, content: &str) -> Option<Mistake> {
     let wellformed::ContentFault { text, said, place: (line, column) } =
         wellformed::check(kind, content.as_bytes()).err()?;
     Some(Mistake { text: text.replacen(&said, "", 1), line, column })
 }
 
-/// Checks a content by the rules of its namespace; rules, by what rules are.
+/// Validates content against its namespace's rules. If the content is the rules config itself,
+/// checks that the rules compile.
 ///
 /// # Errors
-/// [`Failure::Invalid`] says what is wrong.
+/// [`Failure::Invalid`] with the reason.
 pub(crate) async fn check(
     node: &Node,
     key: &GroupKey,
@@ -205,7 +207,7 @@ pub(crate) async fn check(
     let (Some(rules), _) = node.store().config(&of_rules) else { return Ok(()) };
     let rules = match ready(rules.md5(), &rules.content()) {
         Ok(rules) => rules,
-        // They came before this release knew the form: no reason to refuse everything.
+        // The rules may predate validation support, so they must not block every publish.
         Err(why) => {
             tracing::warn!(key = %of_rules, why, "invalid validation rules; skipping validation");
             return Ok(());
@@ -216,7 +218,7 @@ pub(crate) async fn check(
     checked.map_err(|why| refused(format!("validation failed for {}: {why}", key.data_id())))
 }
 
-/// Checks so many bytes here, or on a thread of their own when they are many.
+/// Runs a check inline, or on a blocking thread if the content is large.
 async fn off_thread(
     bytes: usize,
     check: impl FnOnce() -> Result<(), String> + Send + 'static,
@@ -255,7 +257,7 @@ mod tests {
         }
     }
 
-    /// Some editors write it, and none shows it.
+    /// Some editors write a byte order mark, and none displays it.
     #[test]
     fn a_byte_order_mark_is_called_by_its_name() {
         let well_formed = "{\"wellFormed\": [\"json\"]}";
@@ -271,7 +273,7 @@ mod tests {
         );
     }
 
-    /// The reader's own bounds multiply.
+    /// The parser limits brackets and dotted keys separately, so their depths multiply.
     #[test]
     fn toml_that_is_deep_is_refused() {
         let nested = |tables: usize, parts: usize| {

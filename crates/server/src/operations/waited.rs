@@ -1,13 +1,13 @@
-//! Whether anybody still waits for what is looked for: a walk over much ends when its client has gone.
+//! Cancels a long scan when its client disconnects.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Kept where the answer is waited for, and dropped with that.
+/// A guard that the request holds. Dropping it cancels the scan.
 #[derive(Debug, Default)]
 pub(crate) struct Waited(Arc<AtomicBool>);
 
-/// What the walk looks at.
+/// The cancellation flag that a scan checks.
 #[derive(Debug)]
 pub(crate) struct IsWaited(Arc<AtomicBool>);
 
@@ -28,7 +28,7 @@ impl IsWaited {
         !self.0.load(Ordering::Relaxed)
     }
 
-    /// The same items, as long as somebody waits.
+    /// Yields the items until the scan is canceled.
     pub(crate) fn during<I: IntoIterator>(&self, all: I) -> impl Iterator<Item = I::Item> {
         all.into_iter().take_while(|_| self.holds())
     }

@@ -1,5 +1,5 @@
-//! Locks that know their owner: who holds one may take it again, where it is of that kind, and has to give
-//! it back as often. They are other locks than those of the same name without an owner.
+//! Locks with an owner. The owner of a reentrant lock can acquire it repeatedly and must release it
+//! as often. These locks are distinct from ownerless locks of the same name.
 
 use std::time::Duration;
 
@@ -16,17 +16,17 @@ use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
-/// What an owner may do with a lock that it has.
+/// The type of an owned lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockKind {
-    /// Take it again.
+    /// The owner can acquire the lock again.
     Reentrant,
-    /// Give it back.
+    /// The owner can acquire the lock only once.
     Single,
 }
 
 impl LockKind {
-    /// By the reference's name.
+    /// Parses Nacos's name for a lock type.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Reentrant, Self::Single].into_iter().find(|kind| kind.as_str() == text)
     }
@@ -38,13 +38,13 @@ impl LockKind {
         }
     }
 
-    /// Where a lock of this kind is kept. No name has the letter between the two.
+    /// Returns the key of a lock of this type. The separator cannot occur in a lock name.
     pub(crate) fn cell(self, name: &LockName) -> CellKey {
         CellKey::new(Table::Lock, &format!("{}{SEPARATOR}{}", self.as_str(), name.0))
     }
 }
 
-/// Who holds a lock, and how often.
+/// The owner of a lock and its hold count.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Ownership {
     owner: Box<str>,
@@ -53,12 +53,12 @@ struct Ownership {
 
 impl Ownership {
     fn kept_for(&self, time: Duration) -> Fate {
-        // A text and a number: JSON has a form for them.
+        // Serializing a string and an integer cannot fail.
         held_for(serde_json::to_vec(self).map(Bytes::from).unwrap_or_default(), time)
     }
 }
 
-/// One holding: what it is, which revision wrote it, and how much of its time is left.
+/// Returns a held lock's ownership, modification revision and remaining time.
 fn look(state: &State, cell: &CellKey, now: SteadyTime) -> Option<(Ownership, Revision, Duration)> {
     let held = state.cell(cell).filter(|held| held.is_alive(now))?;
     let left = held.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
@@ -66,14 +66,14 @@ fn look(state: &State, cell: &CellKey, now: SteadyTime) -> Option<(Ownership, Re
     Some((read, held.modify_revision, Duration::from_millis(left)))
 }
 
-/// Whether nobody holds a lock, as far as this node knows.
+/// Returns whether a lock is free in this node's state.
 pub(crate) fn is_free(node: &Node, cell: &CellKey) -> bool {
     let now = node.steady_time();
     node.store().look(|state| state.cell(cell).is_none_or(|held| !held.is_alive(now)))
 }
 
-/// Takes a lock for so long; how often its owner has it then. `None`: somebody else has it, or it is of the
-/// kind that is taken once.
+/// Acquires a lock for `time` and returns the hold count. Returns `None` if another owner holds it,
+/// or if it is already held and not reentrant.
 pub(crate) async fn acquire(
     node: &Node,
     (name, kind): (&Allowed<Write, LockName>, LockKind),
@@ -82,14 +82,14 @@ pub(crate) async fn acquire(
     deadline: Instant,
 ) -> Result<Option<u32>, Failure> {
     let cell = kind.cell(name);
-    // This node may be behind: whether somebody has the lock it knows when a write was refused.
+    // This node may lag, so report the lock as held only after a write has been rejected.
     let mut was_refused = false;
     let taken = rewrite(node, Subject::Lock(name.0.clone()), deadline, |state| {
         let held = look(state, &cell, node.steady_time());
         let is_taken = std::mem::replace(&mut was_refused, true) && held.is_some();
         let mine = held.filter(|(held, ..)| kind == LockKind::Reentrant && held.owner == owner.0);
         let (count, expected, time) = match mine {
-            // Who takes it again for a moment does not lose it for the rest of its time.
+            // Reacquiring with a shorter time must not shorten the lease.
             Some((held, at, left)) => {
                 (held.count.saturating_add(1), Expected::Written(at), time.max(left))
             }
@@ -106,7 +106,8 @@ pub(crate) async fn acquire(
     }
 }
 
-/// Changes what an owner has; how often it has the lock after that. `None`: it does not have it.
+/// Updates a lock that `owner` holds and returns the new hold count, or `None` if `owner` does not
+/// hold it.
 async fn change(
     node: &Node,
     (name, kind): (&Allowed<Write, LockName>, LockKind),
@@ -119,7 +120,7 @@ async fn change(
         look(state, &cell, node.steady_time()).filter(|(held, ..)| held.owner == owner.0)
     };
     if node.store().look(|state| mine(state).is_none()) {
-        // It may have taken it at another node just now.
+        // The owner may have just acquired it through another node.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
     }
     let changed = rewrite(node, Subject::Lock(name.0.clone()), deadline, |state| {
@@ -131,7 +132,7 @@ async fn change(
     changed.await.map(|(count, _)| count)
 }
 
-/// Holds a lock for so long from now. False: its owner does not have it.
+/// Sets the lease to `time` from now. Returns false if `owner` does not hold the lock.
 pub(crate) async fn renew(
     node: &Node,
     lock: (&Allowed<Write, LockName>, LockKind),
@@ -143,7 +144,7 @@ pub(crate) async fn renew(
     Ok(renewed.await?.is_some())
 }
 
-/// Gives a lock back once. `None`: its owner does not have it.
+/// Decrements the hold count and returns it, or `None` if `owner` does not hold the lock.
 pub(crate) async fn release(
     node: &Node,
     lock: (&Allowed<Write, LockName>, LockKind),

@@ -1,5 +1,5 @@
-//! What the cluster agrees upon of a service: cells of three tables, their values in JSON.
-//! [`look`] puts them together with the ephemeral instances.
+//! The replicated state of a service: settings, persistent instances and overrides, stored as JSON
+//! in three KV tables. [`look`] merges it with the ephemeral instances.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +15,18 @@ use serde_json::Value;
 
 use super::{NamingCode, NamingError};
 
-/// Whether instances are not to expire for want of beats, in metadata.
+/// The metadata key that controls whether instances expire without heartbeats.
 const CLIENT_BEAT: &str = "enableClientBeat";
 
-/// How instances of a cluster are checked.
+/// The health check type of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "type")]
 pub(crate) enum Checker {
-    /// Whether a connection can be made.
+    /// Healthy if a TCP connection succeeds.
     #[default]
     #[serde(rename = "TCP")]
     Tcp,
-    /// Whether a GET is answered with 200.
+    /// Healthy if a GET request returns 200.
     #[serde(rename = "HTTP", rename_all = "camelCase")]
     Http {
         #[serde(default, deserialize_with = "text")]
@@ -36,7 +36,7 @@ pub(crate) enum Checker {
         #[serde(default = "ok", deserialize_with = "code")]
         expected_response_code: i32,
     },
-    /// Whether a server of MySQL greets.
+    /// Healthy if a MySQL server sends its greeting.
     #[serde(rename = "MYSQL")]
     Mysql {
         #[serde(default, deserialize_with = "scalar", skip_serializing_if = "Option::is_none")]
@@ -46,7 +46,7 @@ pub(crate) enum Checker {
         #[serde(default, deserialize_with = "scalar", skip_serializing_if = "Option::is_none")]
         cmd: Option<String>,
     },
-    /// Not at all: somebody says how they are. So does a type that is not known.
+    /// No check: operators set the health. Unknown types also map to this.
     #[serde(rename = "NONE", other)]
     None,
 }
@@ -55,7 +55,7 @@ const fn ok() -> i32 {
     200
 }
 
-/// Texts, numbers and flags stand for each other, as in the reference; `null` says nothing.
+/// Reads a string, number or boolean as a string, as Nacos does. `null` means absent.
 fn scalar<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Ok(match Value::deserialize(deserializer)? {
         Value::Null => None,
@@ -72,7 +72,7 @@ fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
     scalar(deserializer).map(Option::unwrap_or_default)
 }
 
-/// A whole number: what is behind its point does not count.
+/// Reads an integer, ignoring any fractional part.
 fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     let text = scalar(deserializer)?.unwrap_or_default();
     match text.trim().split('.').next().unwrap_or_default() {
@@ -81,7 +81,7 @@ fn code<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     }
 }
 
-/// What is said of a cluster.
+/// The settings of a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) check_port: u16,
@@ -97,18 +97,18 @@ impl Default for Cluster {
     }
 }
 
-/// Which instances a client is given beside the other rules.
+/// An additional filter on the instances that a client receives.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum Selector {
-    /// All.
+    /// Selects all instances.
     #[default]
     None,
-    /// Those whose labels are the client's. There is nobody who gives labels here, so: all.
+    /// Selects instances by the client's labels. Quorate has no label source, so it selects all.
     Label(String),
 }
 
 impl Selector {
-    /// Reads the kind and the expression of one.
+    /// Parses a selector from its type and expression.
     pub(crate) fn parse(kind: &str, expression: &str) -> Result<Self, NamingError> {
         match kind {
             "none" => Ok(Self::None),
@@ -119,7 +119,7 @@ impl Selector {
     }
 }
 
-/// `CONSUMER.label.X = PROVIDER.label.X`
+/// Returns whether `text` has the form `CONSUMER.label.X = PROVIDER.label.X`.
 fn is_term(text: &str) -> bool {
     let label = |side: &'static str, text: &str| {
         text.trim().strip_prefix(side).filter(|label| !label.is_empty()).map(str::to_owned)
@@ -130,18 +130,19 @@ fn is_term(text: &str) -> bool {
     })
 }
 
-/// What is said of a service.
+/// The stored settings of a service.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(crate) struct ServiceSettings {
     pub(crate) is_ephemeral: bool,
-    /// 0 to 1: when no larger share of instances is healthy, all are given as healthy.
+    /// From 0 to 1. If the healthy fraction is at or below it, all instances are reported as
+    /// healthy.
     pub(crate) protect_threshold: f32,
     pub(crate) selector: Selector,
     pub(crate) metadata: Metadata,
     pub(crate) clusters: BTreeMap<String, Cluster>,
 }
 
-/// What an operator says of an instance, whoever registers it.
+/// An operator's override for an instance. It applies whichever client registers the instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Overlay {
     pub(crate) enabled: bool,
@@ -156,14 +157,14 @@ impl Default for Overlay {
 }
 
 impl Overlay {
-    /// What leaves an instance as it says itself.
+    /// Returns an override that leaves the instance's own values unchanged.
     pub(crate) fn of(instance: &Instance) -> Self {
         let Instance { enabled, weight, .. } = *instance;
         Self { enabled, weight, metadata: Metadata::default() }
     }
 }
 
-/// A value and the revision that wrote it last.
+/// A value and its modification revision.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Agreed<T> {
     pub(crate) value: T,
@@ -180,48 +181,50 @@ fn read<T: DeserializeOwned>(cell: &Cell) -> Option<Agreed<T>> {
     }
 }
 
-/// Puts a value, if the cell is still what it was read as.
+/// Returns a write that succeeds only if the entry is still at revision `held`, or absent for
+/// `None`.
 pub(crate) fn put(key: CellKey, value: &impl Serialize, held: Option<Revision>) -> CellWrite {
     let expected = held.map_or(Expected::Absent, Expected::Written);
-    // Structs of texts and numbers: JSON has a form for them all.
+    // Serializing strings and numbers cannot fail.
     let value = serde_json::to_vec(value).map(Bytes::from).unwrap_or_default();
     CellWrite { key, expected, fate: Fate::Put { value, lifetime_ms: None } }
 }
 
-/// Of what is said of a service.
+/// Returns the key of a service's settings.
 pub(crate) fn service_cell(service: &ServiceKey) -> CellKey {
     CellKey::new(Table::Service, service.as_str())
 }
 
-/// Of a persistent instance.
+/// Returns the key of a persistent instance.
 pub(crate) fn instance_cell(service: &ServiceKey, ip: &str, port: u16) -> CellKey {
     CellKey::new(Table::Instance, &format!("{}{SEPARATOR}{ip}:{port}", service.as_str()))
 }
 
-/// Of what an operator says of an instance.
+/// Returns the key of an instance's override.
 pub(crate) fn overlay_cell(service: &ServiceKey, ip: &str, port: u16, cluster: &str) -> CellKey {
     let name = format!("{}{SEPARATOR}{ip}:{port}:{cluster}", service.as_str());
     CellKey::new(Table::Overlay, &name)
 }
 
-/// What is said of a service.
+/// Returns a service's stored settings.
 pub(crate) fn said(state: &State, service: &ServiceKey) -> Option<Agreed<ServiceSettings>> {
     state.cell(&service_cell(service)).and_then(|cell| read(cell))
 }
 
-/// What an operator says of an instance.
+/// Returns an instance's override.
 pub(crate) fn overlay(state: &State, key: &CellKey) -> Option<Agreed<Overlay>> {
     state.cell(key).and_then(|cell| read(cell))
 }
 
-/// The metadata by which an instance lives, if anything was said of it or its service.
+/// Returns the effective metadata for an instance's expiry, if an override or a service setting
+/// affects it.
 pub(crate) fn metadata_of(
     store: &Store,
     service: &ServiceKey,
     instance: &Instance,
 ) -> Option<Metadata> {
     let (over, of_service) = store.look(|state| {
-        // It is asked for each beat.
+        // Fast path, because this runs for every heartbeat.
         if !state.has_cells() {
             return (None, None);
         }
@@ -238,53 +241,53 @@ pub(crate) fn metadata_of(
     Some(under.with(&instance.metadata).with(&over.unwrap_or_default()))
 }
 
-/// A persistent instance.
+/// Returns a persistent instance.
 pub(crate) fn instance(state: &State, key: &CellKey) -> Option<Agreed<Instance>> {
     state.cell(key).and_then(|cell| read(cell))
 }
 
-/// The persistent instances of a service.
+/// Returns the persistent instances of a service.
 pub(crate) fn instances(state: &State, service: &ServiceKey) -> Vec<Agreed<Instance>> {
     let prefix = format!("{}{SEPARATOR}", service.as_str());
     state.cells_under(Table::Instance, &prefix).filter_map(|(_, cell)| read(cell)).collect()
 }
 
-/// Whether a service has persistent instances.
+/// Returns whether a service has persistent instances.
 pub(crate) fn has_instances(state: &State, service: &ServiceKey) -> bool {
     let prefix = format!("{}{SEPARATOR}", service.as_str());
     state.cells_under(Table::Instance, &prefix).next().is_some()
 }
 
-/// A service as it stands.
+/// A snapshot of a service.
 #[derive(Debug, Clone)]
 pub(crate) struct Service {
     pub(crate) key: ServiceKey,
-    /// What was made of it holds until the registry has another number.
+    /// The registry's change counter. Data derived from this snapshot is valid until it changes.
     pub(crate) changed: u64,
     /// `lastRefTime`
     pub(crate) refreshed_ms: u64,
     pub(crate) said: Option<ServiceSettings>,
-    /// Operators' words included, by address.
+    /// The instances with their overrides applied, ordered by address.
     pub(crate) instances: Vec<Instance>,
     /// Instances are either all ephemeral or all persistent.
     pub(crate) is_ephemeral: bool,
-    /// Whether anything is known of it.
+    /// Whether the service has settings, or has or recently had instances.
     pub(crate) exists: bool,
 }
 
 impl Service {
-    /// The protect threshold, if anything was said of the service: else there is no protection.
+    /// Returns the protection threshold. A service without stored settings has no protection.
     pub(crate) fn threshold(&self) -> Option<f64> {
         self.said.as_ref().map(|said| f64::from(said.protect_threshold))
     }
 
-    /// What is said of a cluster, or would be.
+    /// Returns a cluster's settings, or the defaults.
     pub(crate) fn cluster(&self, name: &str) -> Cluster {
         let said = self.said.as_ref().and_then(|said| said.clusters.get(name));
         said.cloned().unwrap_or_default()
     }
 
-    /// The clusters that instances are in.
+    /// Groups the instances by cluster.
     pub(crate) fn clusters(&self) -> BTreeMap<&str, Vec<&Instance>> {
         let mut clusters: BTreeMap<&str, Vec<&Instance>> = BTreeMap::new();
         for instance in &self.instances {
@@ -294,9 +297,9 @@ impl Service {
     }
 }
 
-/// Looks at a service.
+/// Returns a snapshot of a service.
 pub(crate) fn look(node: &Node, key: &ServiceKey) -> Service {
-    // The number first: what is written after it brings a new one.
+    // Read the change counter first, so that any later write changes it.
     let seen = node.naming().seen(key);
     look_in(&node.store().freeze(), key, seen)
 }
@@ -308,7 +311,7 @@ fn look_in(
 ) -> Service {
     let said = said(state, key).map(|said| said.value);
     let persistent = instances(state, key);
-    // What was said of it counts while it has none.
+    // The stored kind applies only while the service has no instances.
     let made_so = || said.as_ref().is_none_or(|said| said.is_ephemeral);
     let is_ephemeral = persistent.is_empty() && (!seen.instances.is_empty() || made_so());
     let exists = said.is_some() || !persistent.is_empty() || seen.is_known;

@@ -1,4 +1,4 @@
-//! Who publishes what, at all nodes.
+//! Lists the clients that have registered instances, across all nodes.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +11,16 @@ use super::agreed::{self, Agreed};
 use crate::access::{Allowed, Read};
 use crate::operations::waited::IsWaited;
 
-/// What one client publishes of a service.
+/// One client's instances in one service.
 #[derive(Debug, Clone)]
 pub(crate) struct Publisher {
-    /// Its id; that of a persistent instance is made of its address.
+    /// The client ID. For a persistent instance it is derived from the address.
     pub(crate) client: String,
     pub(crate) service: ServiceKey,
     pub(crate) instances: Vec<Instance>,
 }
 
-/// What a client publishes of a service, and in whose set.
+/// A client's instances in a service, and the node record set that holds them.
 type Publication = (ClientId, SetId, ServiceKey, Box<[Instance]>);
 
 fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
@@ -28,12 +28,12 @@ fn persistent(service: &ServiceKey, instance: Instance) -> Publisher {
     Publisher { client, service: service.clone(), instances: vec![instance] }
 }
 
-/// What a client publishes at all nodes, or what all do.
+/// Returns the registrations of the client `only`, or of all clients, across all nodes.
 pub(crate) fn publishers(node: &Node, only: Option<&str>, is_waited: &IsWaited) -> Vec<Publisher> {
     joined(node, node.naming().published(only), only, is_waited)
 }
 
-/// What the registry has, and what the cluster has agreed upon.
+/// Merges the registry's ephemeral registrations with the persistent instances.
 fn joined(
     node: &Node,
     published: Vec<Publication>,
@@ -43,7 +43,7 @@ fn joined(
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();
     for (client, _, service, instances) in published {
-        // A client that was taken over, or went to another node, may be in the sets of two.
+        // A client that was adopted or has moved can appear in the record sets of two nodes.
         if seen.insert((client.clone(), service.clone())) {
             let client = client.as_str().to_owned();
             all.push(Publisher { client, service, instances: instances.into_vec() });
@@ -60,7 +60,7 @@ fn joined(
     all
 }
 
-/// Who publishes a service.
+/// Returns the clients that have registered instances of a service.
 pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec<Publisher> {
     let service: &ServiceKey = key;
     let ephemeral = node.naming().publishers(service).into_iter().map(|(client, instances)| {
@@ -73,23 +73,23 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
     all
 }
 
-/// How much is published.
+/// Counts of instances and of the clients that registered them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PublicationCounts {
     pub(crate) instances: usize,
-    /// Of clients of this node.
+    /// Instances registered by this node's clients.
     pub(crate) own_instances: usize,
-    /// Clients that are connected by gRPC,
+    /// Clients connected through gRPC.
     pub(crate) connections: usize,
-    /// that send beats,
+    /// Clients that send HTTP heartbeats.
     pub(crate) addresses: usize,
-    /// and addresses of persistent instances.
+    /// Addresses of persistent instances.
     pub(crate) persistent: usize,
-    /// Clients of this node.
+    /// This node's clients.
     pub(crate) own_clients: usize,
 }
 
-/// Counts what is published at all nodes.
+/// Counts the registrations across all nodes.
 pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> PublicationCounts {
     let me = node.naming().me();
     let published = node.naming().published(None);

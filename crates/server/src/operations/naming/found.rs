@@ -1,5 +1,5 @@
-//! Finding services by name, by the address of an instance, and by how their instances are; and the instances
-//! of one. Looks at each service in question: it blocks for so long.
+//! Searches services by name, instance address and health, and lists a service's instances.
+//! Blocking, because it reads every candidate service.
 
 use quorate_core::naming::listing::Filter;
 use quorate_core::naming::{Instance, ServiceKey};
@@ -11,22 +11,22 @@ use crate::access::{Allowed, Caller, Read};
 use crate::operations::ListPart;
 use crate::operations::waited::IsWaited;
 
-/// What is wanted of a list of services.
+/// The criteria of a service search.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceFilter {
-    /// A namespace; `None`: all of them.
+    /// The namespace, or `None` for all.
     pub(crate) within: Option<String>,
-    /// In lower case, somewhere in the name or the group; empty: anything.
+    /// A lowercase substring of the name or group. Empty matches anything.
     pub(crate) name: String,
-    /// How `ip:port` of an instance begins; empty: any, and there need be none.
+    /// A prefix of an instance's `ip:port`. Empty matches any service, even one without instances.
     pub(crate) address: String,
-    /// Those with unhealthy instances first; else by name alone.
+    /// Whether services with unhealthy instances sort first. Otherwise the order is by name.
     pub(crate) is_by_health: bool,
     pub(crate) skip: usize,
     pub(crate) most: usize,
 }
 
-/// A service with how many instances it has.
+/// A service with its instance counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServiceSummary {
     pub(crate) key: ServiceKey,
@@ -35,7 +35,7 @@ pub(crate) struct ServiceSummary {
     pub(crate) healthy: usize,
     pub(crate) enabled: usize,
     pub(crate) is_ephemeral: bool,
-    /// So few are healthy that clients are given all.
+    /// Whether the protection threshold is reached, so that clients receive all instances.
     pub(crate) is_protected: bool,
     pub(crate) may_write: bool,
 }
@@ -56,12 +56,12 @@ fn row(caller: &Caller, service: &Service) -> ServiceSummary {
 }
 
 fn is_at(instance: &Instance, address: &str) -> bool {
-    // Some clients register IPv6 in brackets, and some without.
+    // Clients register IPv6 addresses with or without brackets.
     let plain = |text: &str| text.replace(['[', ']'], "");
     plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
 }
 
-/// A part of the services that the caller may read.
+/// Returns a slice of the matching services that the caller may read.
 pub(crate) fn find(
     node: &Node,
     caller: &Caller,
@@ -86,8 +86,8 @@ pub(crate) fn find(
     ListPart::of(rows, *skip, *most)
 }
 
-/// A part of the instances of a service, the unhealthy first: of one cluster or of all, at addresses that
-/// begin so. Whether they are ephemeral stands beside it. `None`: nobody knows the service.
+/// Returns a slice of a service's instances, unhealthy ones first, filtered by cluster and address
+/// prefix. Also returns whether they are ephemeral. Returns `None` for an unknown service.
 pub(crate) fn instances(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,

@@ -1,4 +1,4 @@
-//! The health of persistent instances, as an operator or a check says it.
+//! Updates the health of persistent instances, for operators and health checks.
 
 use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
@@ -10,7 +10,7 @@ use crate::access::{Allowed, Write};
 use crate::failure::Subject;
 use crate::operations::rewrite::rewrite;
 
-/// Says how a persistent instance is, where nobody checks it.
+/// Sets a persistent instance's health manually. Its cluster must have health checks disabled.
 pub(crate) async fn set_health(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -29,7 +29,7 @@ pub(crate) async fn set_health(
     write_health(node, key, (ip, port), is_healthy, deadline).await
 }
 
-/// Writes how a persistent instance is, if it is there and is not so already.
+/// Stores a persistent instance's health, if the instance exists and its health differs.
 pub(crate) async fn write_health(
     node: &Node,
     key: &ServiceKey,

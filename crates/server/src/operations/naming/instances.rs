@@ -1,4 +1,4 @@
-//! Registering instances, taking them back, signs of life, and what operators say of them.
+//! Instance registration, deregistration, heartbeats and overrides.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
-/// The rules for an instance that is registered by itself.
+/// Validates an instance that is registered individually.
 pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     if !(0.0..=10_000.0).contains(&instance.weight) {
         let text = "instance format invalid: The weights range from 0.0 to 10000.0";
@@ -40,12 +40,12 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
     Ok(())
 }
 
-/// How long a service without instances is known of which nobody said anything.
+/// Time for which an empty service without stored settings stays listed.
 const EMPTY_KNOWN_MS: u64 = 60_000;
-/// What is not needed for an answer to be true waits no longer for a majority.
+/// Timeout for best-effort consensus operations that the response does not depend on.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Instances of a service are all of one kind: ephemeral or persistent.
+/// Rejects mixing ephemeral and persistent instances in one service.
 fn check_kind(
     node: &Node,
     key: &ServiceKey,
@@ -69,8 +69,8 @@ fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
     NamingError::thrown(&text)
 }
 
-/// Registers ephemeral instances of a client: in the place of all that it had of the service. True
-/// when it had nothing of it at this node.
+/// Registers a client's ephemeral instances, replacing its previous ones in the service. Returns
+/// true if it had none on this node.
 pub(crate) fn register(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -83,7 +83,7 @@ pub(crate) fn register(
     Ok(node.naming().register(key, client, instances, Instant::now()))
 }
 
-/// Takes back what a client registered; nothing to take back is fine.
+/// Deregisters a client's instances. Does nothing if it has none.
 pub(crate) fn deregister(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -93,8 +93,9 @@ pub(crate) fn deregister(
     node.naming().deregister(key, client, place, Instant::now());
 }
 
-/// Takes back what is at a place, wherever it was registered, even if just now. `is_ephemeral` is what the
-/// client takes it for: a service has instances of one kind, so there is no other that it could mean.
+/// Deregisters the instance at an address, even if it was just registered on another node.
+/// `is_ephemeral` is only a hint: a service has one kind of instance, so the address is
+/// unambiguous.
 pub(crate) async fn take_back(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -117,8 +118,8 @@ pub(crate) async fn take_back(
     let last = LastOverlays::of(node, key, std::slice::from_ref(place));
     deregister(node, key, &client, Some(place));
     if is_ephemeral && !was_known {
-        // It may have been registered over a connection that still lives. One of a batch stays with the others: they
-        // are registered as one.
+        // It may have been registered over a gRPC connection that is still open. An instance in a
+        // batch is kept, because a batch is registered as a unit.
         for (client, held) in node.naming().publishers(key) {
             if matches!(&held[..], [it] if it.place() == *place) {
                 deregister(node, key, &client, Some(place));
@@ -137,15 +138,15 @@ fn is_persistent(node: &Node, key: &ServiceKey, place: &Place) -> bool {
     node.store().look(|state| state.has_cells() && state.cell(&cell).is_some())
 }
 
-/// Takes back the persistent instance at a place where a client had no ephemeral one.
+/// Deregisters the persistent instance at an address where no ephemeral one was found.
 pub(crate) async fn take_back_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     place: &Place,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    // It may have been registered at another node just now. Without a majority nobody knows, and what was
-    // named is taken back.
+    // It may have just been registered through another node. Without a quorum that is unknown, and
+    // the request succeeds, since the ephemeral instance that it named is gone.
     let is_there = is_persistent(node, key, place)
         || node.read_barrier(deadline.min(Instant::now() + SOON)).await.is_ok()
             && is_persistent(node, key, place);
@@ -155,8 +156,8 @@ pub(crate) async fn take_back_persistent(
     Ok(())
 }
 
-/// What operators said of instances before their client took them back. It ends with them: who comes to the same
-/// address next may be somebody else, and would get no traffic because the last one was to get none.
+/// The overrides of instances that are about to be deregistered. They are removed too, so that a
+/// new instance at the same address does not inherit, for example, a disabled state.
 pub(crate) struct LastOverlays(Vec<(CellKey, Revision)>);
 
 impl LastOverlays {
@@ -171,7 +172,7 @@ impl LastOverlays {
         }))
     }
 
-    /// Of the instances that a client has of a service, and will not have any more when it has registered these.
+    /// Returns the overrides of the client's instances that registering `next` will drop.
     pub(crate) fn left_out(
         node: &Node,
         key: &ServiceKey,
@@ -193,8 +194,8 @@ impl LastOverlays {
         Self::of(node, key, &gone)
     }
 
-    /// Without a majority it is forgotten as that of an instance that is lost. Where another client has an
-    /// instance at the same place, it goes on to count.
+    /// Removes the overrides, except where another client has an instance at the same address.
+    /// Without a quorum, the background cleanup removes them later.
     pub(crate) async fn forget(
         self,
         node: &Node,
@@ -216,7 +217,7 @@ impl LastOverlays {
     }
 }
 
-/// Waits for what may have been registered at another node just now, unless there is an instance.
+/// If the instance is not found, waits for registrations that other nodes may have just accepted.
 pub(crate) async fn catch_up(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -232,7 +233,7 @@ pub(crate) async fn catch_up(
     Ok(())
 }
 
-/// Registers an instance that stays until somebody takes it back.
+/// Registers a persistent instance, which stays until it is deregistered.
 pub(crate) async fn register_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -246,7 +247,7 @@ pub(crate) async fn register_persistent(
     Ok(())
 }
 
-/// Takes back a persistent instance, and what operators said of it. False: there is none.
+/// Deregisters a persistent instance and removes its override. Returns false if it does not exist.
 pub(crate) async fn deregister_persistent(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -254,14 +255,14 @@ pub(crate) async fn deregister_persistent(
     deadline: Instant,
 ) -> Result<bool, NamingError> {
     if !is_persistent(node, key, place) {
-        // It may have been registered at another node just now.
+        // The instance may have just been registered through another node.
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
         if !is_persistent(node, key, place) {
             return Ok(false);
         }
     }
     let Place { ip, port, cluster } = place;
-    // It is found by its address alone: what was said of it is kept by its cluster.
+    // The instance is keyed by address alone, but its override's key includes the cluster.
     let is_it = |it: &&Instance| it.ip == *ip && it.port == *port;
     let held = look(node, key).instances;
     let cluster = held.iter().find(is_it).map_or(&**cluster, Instance::cluster);
@@ -273,8 +274,8 @@ pub(crate) async fn deregister_persistent(
     Ok(true)
 }
 
-/// A service that has just lost its last persistent instance is known for as long as one of ephemeral instances is:
-/// scripts remove it after what was in it.
+/// Keeps a service listed after its last persistent instance is removed, for as long as an
+/// ephemeral service would be. Scripts delete a service after its instances.
 async fn keep_known(node: &Node, key: &ServiceKey, deadline: Instant) {
     let Service { said, instances, .. } = look(node, key);
     if said.is_some() || !instances.is_empty() {
@@ -285,21 +286,21 @@ async fn keep_known(node: &Node, key: &ServiceKey, deadline: Instant) {
     if let Fate::Put { lifetime_ms, .. } = &mut write.fate {
         *lifetime_ms = Some(EMPTY_KNOWN_MS);
     }
-    // Else somebody has said something of it meanwhile, or there is no majority.
+    // Best effort: this fails if settings were stored in the meantime or there is no quorum.
     let deadline = deadline.min(Instant::now() + SOON);
     drop(write_cells(node, key, vec![write], deadline).await);
 }
 
-/// What a beat says of its instance.
+/// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BeatOutcome {
-    /// Whether it is registered: else the client must register it.
+    /// Whether the instance is registered. If not, the client must register it.
     pub(crate) is_known: bool,
-    /// When the next one is wanted.
+    /// Delay until the next heartbeat.
     pub(crate) interval_ms: u64,
 }
 
-/// A beat of an instance that lives by beats. `unless_known` is registered when it is not.
+/// Handles a heartbeat. If the instance is unknown, registers `unless_known`.
 pub(crate) fn beat(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -321,7 +322,7 @@ pub(crate) fn beat(
     Ok(BeatOutcome { is_known: true, interval_ms: interval.unwrap_or(default_interval_ms) })
 }
 
-/// One instance of a service.
+/// Returns an instance together with its service.
 pub(crate) fn find<A>(
     node: &Node,
     key: &Allowed<A, ServiceKey>,
@@ -340,8 +341,8 @@ pub(crate) fn find<A>(
     }
 }
 
-/// Changes what operators say of an instance. It need not be there. `unsaid` is what counts while nobody has
-/// said anything.
+/// Updates the override of an instance, which need not exist. `unsaid` is the initial value if
+/// there is no override yet.
 pub(crate) async fn overlay(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -361,7 +362,7 @@ pub(crate) async fn overlay(
     changed.await.map(drop)
 }
 
-/// Puts all that operators say of an instance anew. It need not be there, but its service must.
+/// Replaces the override of an instance. The service must exist, but the instance need not.
 pub(crate) async fn update(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -383,8 +384,7 @@ pub(crate) async fn update(
     overlay(node, key, place, (&Overlay::default(), deadline), said).await
 }
 
-/// What operators said of a service's instances that are not there: the cells, and when they were
-/// written.
+/// Returns the keys and modification revisions of a service's overrides that have no instance.
 pub(crate) fn left_overlays(node: &Node, key: &ServiceKey) -> Vec<(CellKey, Revision)> {
     let present: BTreeSet<CellKey> = look(node, key)
         .instances
@@ -398,7 +398,7 @@ pub(crate) fn left_overlays(node: &Node, key: &ServiceKey) -> Vec<(CellKey, Revi
     left.map(|(key, cell)| (key.clone(), cell.modify_revision)).collect()
 }
 
-/// Forgets it, unless something was said anew.
+/// Removes overrides, unless one of them has been modified since.
 pub(crate) async fn forget(
     node: &Node,
     key: &ServiceKey,
@@ -410,18 +410,18 @@ pub(crate) async fn forget(
     Ok(())
 }
 
-/// How the metadata of several instances is changed.
+/// The kind of a batch metadata change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MetadataEdit {
-    /// Texts are added, or take the place of others.
+    /// Add or replace keys.
     Put,
-    /// Texts of these names go, if operators had put them.
+    /// Remove keys from the override.
     Take,
 }
 
-/// Changes the metadata that operators put over several instances: those named, or all. `unsaid` tells what
-/// else counts from then on of one of which nothing was said. Gives where they are, and whether they are
-/// ephemeral.
+/// Updates the override metadata of the named instances, or of all if `named` is empty. `unsaid`
+/// returns the initial override for an instance that has none. Returns the affected addresses and
+/// whether the instances are ephemeral.
 pub(crate) async fn edit_metadata(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,

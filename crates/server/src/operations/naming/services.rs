@@ -1,4 +1,4 @@
-//! Services themselves: making, changing, removing, finding them, and their clusters.
+//! Creates, updates, deletes and lists services and their clusters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 use crate::operations::waited::IsWaited;
 
-/// How long a removal waits for nodes that do not answer.
+/// Timeout for notifying peers of a deletion.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
-/// Makes a service.
+/// Creates a service.
 pub(crate) async fn create(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -42,7 +42,7 @@ pub(crate) async fn create(
     }
 }
 
-/// JSON has no form for what is no number.
+/// Replaces NaN and infinity, which JSON cannot represent, with 0.
 fn finite(threshold: f32) -> f32 {
     if threshold.is_finite() { threshold } else { 0.0 }
 }
@@ -51,7 +51,7 @@ fn absent(key: &ServiceKey) -> NamingError {
     NamingError::new(NamingCode::NoService, format!("service {} not found!", key.grouped()))
 }
 
-/// Changes what is said of a service that is known.
+/// Updates the settings of a known service.
 async fn change(
     node: &Node,
     key: &ServiceKey,
@@ -59,7 +59,7 @@ async fn change(
     change: impl Fn(ServiceSettings) -> ServiceSettings,
 ) -> Result<(), NamingError> {
     let changed = rewrite(node, Subject::Service(key.clone()), deadline, |state| {
-        // Of the kind that its instances are of, if it has any.
+        // If the service has instances, they determine whether it is ephemeral.
         let is_ephemeral = agreed::look(node, key).is_ephemeral;
         let (before, at) = match agreed::said(state, key) {
             Some(Agreed { value, at }) => (ServiceSettings { is_ephemeral, ..value }, Some(at)),
@@ -70,7 +70,7 @@ async fn change(
     changed.await.map(drop)
 }
 
-/// Changes threshold, selector and metadata: its clusters and its kind stay.
+/// Updates a service's protection threshold, selector and metadata. Its clusters and kind are kept.
 pub(crate) async fn update(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -89,7 +89,7 @@ pub(crate) async fn update(
     .await
 }
 
-/// Says something of a cluster.
+/// Sets the settings of one of a service's clusters.
 pub(crate) async fn set_cluster(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -109,7 +109,7 @@ pub(crate) async fn set_cluster(
     .await
 }
 
-/// Removes a service that has no instances, and all that was said of it.
+/// Deletes a service that has no instances, with its settings and overrides.
 pub(crate) async fn remove(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -132,18 +132,18 @@ pub(crate) async fn remove(
     let cells = std::iter::once(agreed::service_cell(key)).chain(overlays);
     let gone = |key| CellWrite { key, expected: Expected::Any, fate: Fate::Removed };
     write_cells(node, key, cells.map(gone).collect(), deadline).await?;
-    // Each node remembers for a minute who was there. One that does not answer goes on doing so.
+    // Nodes retain an empty service for a minute. One that misses this message keeps it until then.
     let others_until = deadline.min(Instant::now() + TOLD_WITHIN);
     ask_all::<()>(node, Question::RemoveService(ServiceKey::clone(key)), Some(others_until)).await;
     Ok(())
 }
 
-/// A service as it is.
+/// Returns a service's current state, whether or not it exists.
 pub(crate) fn look(node: &Node, key: &Allowed<Read, ServiceKey>) -> Service {
     agreed::look(node, key)
 }
 
-/// A service that must be there.
+/// Returns a service, or an error if it does not exist.
 pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Service, NamingError> {
     let service = agreed::look(node, key);
     if service.exists {
@@ -154,7 +154,7 @@ pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Servic
     Err(NamingError::new(NamingCode::NoService, text))
 }
 
-/// Whether it has instances, or something is said of it.
+/// Returns whether a service has instances or stored settings.
 pub(crate) fn is_there(node: &Node, key: &ServiceKey) -> bool {
     let is_agreed = || {
         let state = node.store().freeze();
@@ -163,22 +163,23 @@ pub(crate) fn is_there(node: &Node, key: &ServiceKey) -> bool {
     node.naming().is_published(key) || is_agreed()
 }
 
-/// Whether a service has or had instances, or something is said of it.
+/// Returns whether a service has stored settings, or has or recently had instances.
 pub(crate) fn is_known(node: &Node, key: &ServiceKey) -> bool {
     agreed::look(node, key).exists
 }
 
-/// Whether anything is known of a service.
+/// Like [`is_known`], for an authorized key.
 pub(crate) fn exists<A>(node: &Node, key: &Allowed<A, ServiceKey>) -> bool {
     agreed::look(node, key).exists
 }
 
-/// What the catalog says of a service that nobody knows.
+/// Returns the catalog API's error for an unknown service.
 pub(crate) fn not_in_catalog(key: &ServiceKey) -> NamingError {
     NamingError::not_found(NamingCode::Server, format!("service {} is not found!", key.grouped()))
 }
 
-/// A service with the instances of one cluster, or of all. Both must be there.
+/// Returns a service with the instances of one cluster or of all. The service and the cluster must
+/// exist.
 pub(crate) fn of_cluster(
     node: &Node,
     key: &Allowed<Read, ServiceKey>,
@@ -200,8 +201,8 @@ pub(crate) fn of_cluster(
     Ok(service)
 }
 
-/// The services of a namespace, or of all, that the caller may read: those that have instances, had some
-/// lately, or of which something is said. By namespace, group, name.
+/// Returns the known services that the caller may read, optionally within one namespace, ordered by
+/// namespace, group and name.
 pub(crate) fn all(
     node: &Node,
     caller: &Caller,
@@ -212,12 +213,12 @@ pub(crate) fn all(
     all.filter(|key| caller.sees(key)).map(Allowed::by_server).collect()
 }
 
-/// How many services are known.
+/// Returns the number of known services.
 pub(crate) fn count(node: &Node, is_waited: &IsWaited) -> usize {
     is_waited.during(known(node, None)).count()
 }
 
-/// All that are known, for what the server does by itself.
+/// Returns all known services without authorization, for the server's own use.
 pub(crate) fn known(node: &Node, namespace: Option<&str>) -> BTreeSet<ServiceKey> {
     let mut all: BTreeSet<_> = node.naming().services(namespace).into_iter().collect();
     let state = node.store().freeze();
@@ -230,7 +231,7 @@ pub(crate) fn known(node: &Node, namespace: Option<&str>) -> BTreeSet<ServiceKey
     all
 }
 
-/// The names of the services of a group that the caller may read, in order.
+/// Returns the sorted names of the services in a group that the caller may read.
 pub(crate) fn names(
     node: &Node,
     caller: &Caller,

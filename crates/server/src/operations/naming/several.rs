@@ -1,4 +1,4 @@
-//! What operators say of several instances of a service at once: all of it or nothing.
+//! Atomic updates of the overrides of several instances in one service.
 
 use quorate_core::naming::{Instance, Metadata, Place, ServiceKey};
 use quorate_core::time::Revision;
@@ -11,14 +11,14 @@ use crate::access::{Allowed, Write};
 use crate::failure::{Failure, Subject};
 use crate::operations::rewrite::rewrite;
 
-/// What is said anew; what is not stays.
+/// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InstanceUpdate {
     pub(crate) weight: Option<f64>,
     pub(crate) enabled: Option<bool>,
-    /// Put over what the instances say of themselves.
+    /// Metadata to set on top of the instance's own.
     pub(crate) put: Metadata,
-    /// Names that operators had put there.
+    /// Override metadata keys to remove.
     pub(crate) taken: Metadata,
 }
 
@@ -32,7 +32,7 @@ impl InstanceUpdate {
     }
 }
 
-/// The instances at these places.
+/// Returns the instances at these addresses, or an error if one is missing.
 fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>, NamingError> {
     let held = agreed::look(node, key).instances;
     let find = |place: &Place| {
@@ -49,7 +49,7 @@ fn find(node: &Node, key: &ServiceKey, places: &[Place]) -> Result<Vec<Instance>
     places.iter().map(find).collect()
 }
 
-/// Changes instances that are there; the revision that did it.
+/// Updates the overrides of existing instances, and returns the revision of the write.
 pub(crate) async fn change(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -58,7 +58,7 @@ pub(crate) async fn change(
     deadline: Moment,
 ) -> Result<Revision, NamingError> {
     if find(node, key, places).is_err() {
-        // They may have been registered at another node just now.
+        // The instances may have just been registered on another node.
         node.catch_up_with_instances().await;
         node.read_barrier(deadline).await.map_err(Failure::Read)?;
     }
@@ -70,7 +70,7 @@ pub(crate) async fn change(
             let cell = agreed::overlay_cell(key, place.0, place.1, place.2);
             let (before, at) = match agreed::overlay(state, &cell) {
                 Some(Agreed { value, at }) => (value, Some(at)),
-                // Nothing was said yet: it goes on as it says itself.
+                // Without an override, start from the instance's own values.
                 None => (Overlay::of(instance), None),
             };
             agreed::put(cell, &change.of(&before), at)

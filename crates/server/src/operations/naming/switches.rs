@@ -1,4 +1,4 @@
-//! Switches of naming that operators change while the cluster runs.
+//! The naming switches, which operators change at runtime.
 
 mod rules;
 
@@ -15,8 +15,8 @@ use super::super::rewrite::rewrite;
 use super::{NamingError, agreed};
 use crate::failure::Subject;
 
-/// Bounds of the time between two checks of an instance, in milliseconds, and how much of the last
-/// answer's time the next interval keeps.
+/// The bounds of the health check interval in milliseconds, and the weight of the previous interval
+/// in its moving average.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Pace {
     pub(crate) max: u64,
@@ -24,26 +24,27 @@ pub(crate) struct Pace {
     pub(crate) factor: f32,
 }
 
-/// All of them, in the reference's order. Those without effect are kept and shown.
+/// All switches, in Nacos's order. Those without an effect in Quorate are still stored and
+/// returned.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Switches {
     pub(crate) masters: Option<Vec<String>>,
     pub(crate) ad_weight_map: Value,
-    /// How long a client may keep a list, in milliseconds.
+    /// Time for which a client may cache an instance list, in milliseconds.
     pub(crate) default_push_cache_millis: u64,
-    /// How often instances are to send beats, in milliseconds.
+    /// The heartbeat interval for instances, in milliseconds.
     pub(crate) client_beat_interval: u64,
     pub(crate) default_cache_millis: u64,
     pub(crate) distro_threshold: f32,
-    /// Whether silent instances are marked and removed, and persistent ones checked.
+    /// Whether instances expire without heartbeats, and persistent instances are checked.
     pub(crate) health_check_enabled: bool,
     pub(crate) auto_change_health_check_enabled: bool,
     pub(crate) distro_enabled: bool,
     pub(crate) enable_standalone: bool,
-    /// Whether subscribers are told of changes.
+    /// Whether changes are pushed to subscribers.
     pub(crate) push_enabled: bool,
-    /// Checks that must agree before an instance's health changes.
+    /// Number of consecutive results that change an instance's health.
     pub(crate) check_times: u32,
     pub(crate) http_health_params: Pace,
     pub(crate) tcp_health_params: Pace,
@@ -54,7 +55,7 @@ pub(crate) struct Switches {
     #[serde(rename = "disableAddIP")]
     pub(crate) disable_add_ip: bool,
     pub(crate) send_beat_only: bool,
-    /// Whether a beat may leave out what was said before.
+    /// Whether heartbeats may omit the instance's details.
     pub(crate) light_beat_enabled: bool,
     pub(crate) limited_url_map: serde_json::Map<String, Value>,
     pub(crate) distro_server_expired_millis: u64,
@@ -65,7 +66,7 @@ pub(crate) struct Switches {
     pub(crate) push_version_of_csharp: String,
     pub(crate) enable_authentication: bool,
     pub(crate) overridden_server_status: Option<String>,
-    /// What an instance is that does not say it.
+    /// Whether an instance is ephemeral if the request does not specify it.
     pub(crate) default_instance_ephemeral: bool,
     pub(crate) health_check_white_list: Vec<String>,
     pub(crate) name: String,
@@ -114,11 +115,11 @@ impl Default for Switches {
     }
 }
 
-/// The cell that keeps them.
+/// The key of the stored switches.
 pub(crate) static CELL: LazyLock<CellKey> =
     LazyLock::new(|| CellKey::new(Table::Switches, "naming"));
 
-/// Changes one, at all nodes. An entry that nobody knows changes nothing.
+/// Sets a switch on all nodes. An unknown entry is ignored.
 pub(crate) async fn set(
     node: &Node,
     entry: &str,
@@ -136,7 +137,7 @@ pub(crate) async fn set(
     set.await.map(drop)
 }
 
-/// As the cluster has agreed; the defaults until somebody changed one.
+/// Returns the replicated switches, or the defaults if none has been set.
 pub(crate) fn read(node: &Node) -> Switches {
     node.store().look(read_in)
 }

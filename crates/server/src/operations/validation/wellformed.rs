@@ -1,4 +1,4 @@
-//! Contents by their type: whether they are well-formed, and as values where they have some.
+//! Syntax checks by content type, and parsing into JSON values for schema validation.
 
 use quorate_core::content::ContentType;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -13,24 +13,25 @@ use xml::reader::{EventReader, ParserConfig, XmlEvent};
 use super::redaction;
 use crate::text::lines::{byte, place};
 
-/// How deep elements, and tables, may lie in each other.
+/// Maximum nesting depth of XML elements and TOML tables.
 const DEPTH: usize = 256;
 
-/// What some editors write before a text.
+/// The byte order mark, which some editors prepend.
 const MARK: char = '\u{feff}';
 
-/// Whether there is something to check.
+/// Returns whether a content type has a syntax check.
 pub(super) fn can_check(kind: ContentType) -> bool {
     matches!(kind.as_str(), "json" | "yaml" | "toml" | "xml" | "properties")
 }
 
-/// What is wrong with a content, and where.
+/// A syntax error and its position.
 #[derive(Debug)]
 pub(super) struct ContentFault {
     pub(super) text: String,
-    /// The place in the words of the parser, which may count otherwise; a part of the text.
+    /// The substring of `text` that gives the parser's own position, which may be counted
+    /// differently.
     pub(super) said: String,
-    /// As editors show it: line and column from 1, the column in UTF-16 units.
+    /// The line and column as editors show them: starting at 1, with columns in UTF-16 code units.
     pub(super) place: (usize, usize),
 }
 
@@ -40,7 +41,7 @@ impl ContentFault {
     }
 
     fn of_json(error: &serde_json::Error, of: &str) -> Self {
-        // It counts bytes, and the lines that end with `\n`.
+        // `serde_json` counts columns in bytes and treats only `\n` as a line ending.
         let start = of.match_indices('\n').map(|(at, _)| at + 1);
         let start = std::iter::once(0).chain(start).nth(error.line().saturating_sub(1));
         let byte = start.unwrap_or(of.len()) + error.column().saturating_sub(1);
@@ -55,10 +56,10 @@ impl From<ContentFault> for String {
     }
 }
 
-/// Whether a content is well-formed; of other types every content is.
+/// Checks the syntax of content. Types without a check always pass.
 ///
 /// # Errors
-/// What is wrong.
+/// The first syntax error.
 pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentFault> {
     let text = std::str::from_utf8(content).map_err(|error| {
         let head = content.get(..error.valid_up_to()).unwrap_or_default();
@@ -66,7 +67,7 @@ pub(super) fn check(kind: ContentType, content: &[u8]) -> Result<(), ContentFaul
         ContentFault::new(error.to_string(), &head, head.len())
     })?;
     read(kind, text).map_err(|fault| match text.strip_prefix(MARK) {
-        // Its reader finds it wrong in words that nobody understands who does not see it.
+        // The mark is invisible, so the parser's own message would be confusing.
         Some(rest) if read(kind, rest).is_ok() => {
             let name = kind.as_str().to_uppercase();
             ContentFault::new(
@@ -92,10 +93,10 @@ fn read(kind: ContentType, text: &str) -> Result<(), ContentFault> {
     }
 }
 
-/// The documents of a content, for a schema.
+/// Parses content into one JSON value per document.
 ///
 /// # Errors
-/// As [`check`], and for types that have no values.
+/// A syntax error, or a content type that cannot be converted to JSON.
 pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, String> {
     let text = std::str::from_utf8(content).map_err(|error| error.to_string())?;
     if text.starts_with(MARK) {
@@ -107,7 +108,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
             .map_err(|error| ContentFault::of_json(&error, text).into()),
         "yaml" => {
             let mut documents = yaml(text)?;
-            // The reader leaves out what is empty.
+            // The parser omits empty documents.
             if documents.is_empty() {
                 documents.push(Value::Null);
             }
@@ -124,7 +125,7 @@ pub(super) fn values(kind: ContentType, content: &[u8]) -> Result<Vec<Value>, St
 }
 
 fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
-    // A content is bounded itself; how often aliases repeat what they stand for is bounded still.
+    // The content size is already limited. The limits on alias expansion stay in effect.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
             max_nodes: usize::MAX,
@@ -138,7 +139,7 @@ fn yaml<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, ContentFault> {
         let at = error.location().map(|at| byte(text, from_1(at.line()), from_1(at.column())));
         let said =
             error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column()));
-        // What is said of the whole has no place.
+        // An error about the whole document has no position.
         let told = error.without_snippet().render_with_formatter(&redaction::YamlFormatter);
         let why = format!("invalid YAML: {told}");
         ContentFault {
@@ -161,10 +162,11 @@ fn toml(text: &str) -> Result<toml::Table, ContentFault> {
     })
 }
 
-/// Where values lie deeper in each other than the stack may bear, if they do: the reader bounds the brackets and
-/// the parts of a key, and not what they come to together.
+/// Returns the offset at which nesting becomes deep enough to risk a stack overflow. The parser
+/// limits brackets and dotted keys separately, but not their combination.
 fn deep_toml(text: &str) -> Option<usize> {
-    // What each open bracket lies in, the parts of its key among it; and those of the key at hand.
+    // The depth that each open bracket adds, including its key's parts, and the parts of the
+    // current key.
     let (mut open, mut parts) = (Vec::new(), 0);
     let mut depth = 0;
     for token in Source::new(text).lex() {
@@ -197,8 +199,8 @@ fn deep_toml(text: &str) -> Option<usize> {
     None
 }
 
-/// What takes a parser long is refused: entities of the document's own, very many attributes of one
-/// element, very many namespaces over very many elements, elements very deep in each other.
+/// Checks XML syntax. Rejects input that is expensive to parse: entity declarations, too many
+/// attributes on an element, too many namespaces for the number of elements, and deep nesting.
 fn xml(text: &str) -> Result<(), ContentFault> {
     const ATTRIBUTES: usize = 1000;
     const NAMESPACES: usize = 100_000_000;
@@ -217,7 +219,7 @@ fn xml(text: &str) -> Result<(), ContentFault> {
     let mut config = ParserConfig::new();
     config.allow_multiple_root_elements = false;
     config.max_attributes = ATTRIBUTES;
-    // It is a text already, whatever it was written in.
+    // The content is already UTF-8, whatever encoding it declares.
     config.override_encoding = Some(Encoding::Utf8);
     config.ignore_invalid_encoding_declarations = true;
     let mut reader = EventReader::new_with_config(text.as_bytes(), config);
@@ -245,7 +247,8 @@ fn xml(text: &str) -> Result<(), ContentFault> {
     }
 }
 
-/// Of these everything is well-formed but a Unicode escape without its four digits.
+/// Checks a properties file. The only possible error is a Unicode escape without four hexadecimal
+/// digits.
 fn properties(text: &str) -> Result<(), ContentFault> {
     let mut start = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {

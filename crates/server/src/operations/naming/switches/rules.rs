@@ -1,4 +1,4 @@
-//! What each switch takes, and how a wrong value is refused.
+//! Parsing and validation of switch values, with Nacos's error texts.
 
 use std::str::FromStr;
 
@@ -13,7 +13,7 @@ fn number<T: FromStr>(text: &str) -> Fits<T> {
     text.trim().parse().map_err(|_| format!("For input string: \"{text}\""))
 }
 
-/// A number that is not below its least.
+/// Parses a number that must be at least `least`.
 fn at_least(text: &str, least: u64, refusal: &str) -> Fits<u64> {
     let value: i64 = number(text)?;
     u64::try_from(value).ok().filter(|value| *value >= least).ok_or_else(|| refusal.to_owned())
@@ -23,7 +23,7 @@ fn is_true(text: &str) -> bool {
     text.eq_ignore_ascii_case("true")
 }
 
-/// Like the flags of instances.
+/// Parses a boolean with the same spellings as instance flags.
 fn is_yes(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }
@@ -46,7 +46,7 @@ fn checked_pace(text: &str) -> Fits<Pace> {
     Err(refusal.to_owned())
 }
 
-/// `url:status,url:status`
+/// Parses `url:status,url:status`.
 fn limited_urls(text: &str) -> Fits<Map<String, Value>> {
     let mut limited = Map::new();
     for entry in text.split(',') {
@@ -64,7 +64,7 @@ fn limited_urls(text: &str) -> Fits<Map<String, Value>> {
 }
 
 impl Switches {
-    /// Changes one. An entry that nobody knows changes nothing.
+    /// Sets a switch. An unknown entry is ignored.
     pub(crate) fn set(&mut self, entry: &str, value: &str) -> Result<(), NamingError> {
         let done = match entry {
             "pushVersion" => self.set_push_version(value),
@@ -82,7 +82,7 @@ impl Switches {
         done.map_err(|text| NamingError::new(NamingCode::Server, text))
     }
 
-    /// Those that are numbers; false when it is none of them.
+    /// Sets a numeric switch. Returns false if `entry` is not one.
     fn set_number(&mut self, entry: &str, value: &str) -> Fits<bool> {
         match entry {
             "distroThreshold" => {
@@ -99,7 +99,7 @@ impl Switches {
                 self.default_push_cache_millis = at_least(value, 10_000, refusal)?;
             }
             "defaultCacheMillis" => {
-                // Two spaces, as in the reference.
+                // The double space matches Nacos.
                 let refusal = "min default cache time  is too small(<1000)";
                 self.default_cache_millis = at_least(value, 1000, refusal)?;
             }
@@ -108,7 +108,7 @@ impl Switches {
                 self.service_status_synchronization_period_millis = at_least(value, 5000, refusal)?;
             }
             "serverStatusSynchronizationPeriodMillis" => {
-                // The text names another limit than the one that holds, as in the reference.
+                // As in Nacos, the message names a different limit than the one enforced.
                 let refusal = "serverStatusSynchronizationPeriodMillis is too small(<15000)";
                 self.server_status_synchronization_period_millis = at_least(value, 1000, refusal)?;
             }
@@ -127,7 +127,7 @@ impl Switches {
             "pushEnabled" => self.push_enabled = is_true(value),
             "disableAddIP" => self.disable_add_ip = is_true(value),
             "sendBeatOnly" => self.send_beat_only = is_true(value),
-            // Any text leaves it, as in the reference.
+            // As in Nacos, a non-empty value changes nothing.
             "enableStandalone" if value.is_empty() => self.enable_standalone = false,
             "overriddenServerStatus" => {
                 let status = Some(value).filter(|it| !it.is_empty() && *it != "null");
@@ -142,7 +142,7 @@ impl Switches {
         }
     }
 
-    /// `client:1.2.3`: from which release on clients are told of changes.
+    /// Parses `client:1.2.3`, the minimum client version that receives UDP pushes.
     fn set_push_version(&mut self, value: &str) -> Fits<()> {
         let (client, version) = value.split_once(':').unwrap_or((value, ""));
         let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());

@@ -1,4 +1,5 @@
-//! Forms and bytes as clients write them, and the values that they hold. Knows nothing of this server.
+//! Parsers and formatters for the encodings that clients use. They do not depend on the rest of the
+//! server.
 
 pub(crate) mod base64;
 pub(crate) mod date;

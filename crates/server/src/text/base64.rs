@@ -1,9 +1,9 @@
-//! Base64 as people and programs write it.
+//! Base64 encoding and lenient decoding.
 
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// The bytes of a text, with or without `=` at its end; bits that make no byte are passed over. `None`: it has
-/// another letter.
+/// Decodes Base64 with or without padding, ignoring leftover bits. Returns `None` for a character
+/// outside the alphabet.
 pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
     let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
     for letter in text.trim().trim_end_matches('=').bytes() {
@@ -18,7 +18,7 @@ pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Bytes as a text, with `=` at its end.
+/// Encodes bytes as padded Base64.
 pub(crate) fn encoded(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for part in bytes.chunks(3) {
@@ -31,7 +31,7 @@ pub(crate) fn encoded(bytes: &[u8]) -> String {
     text
 }
 
-/// The same for addresses and tokens (RFC 4648 §5), without `=`.
+/// Encodes bytes as URL-safe Base64 without padding (RFC 4648 §5).
 pub(crate) fn url_encoded(bytes: &[u8]) -> String {
     encoded(bytes).trim_end_matches('=').replace('+', "-").replace('/', "_")
 }

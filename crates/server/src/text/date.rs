@@ -1,6 +1,6 @@
-//! Wall-clock milliseconds → the two written forms that answers carry. UTC only, no parsing.
+//! Formats Unix times in milliseconds as UTC dates.
 
-/// A moment split into its parts.
+/// The calendar fields of a timestamp.
 struct Civil {
     year: u64,
     month: u64,
@@ -9,7 +9,7 @@ struct Civil {
     second_of_day: u64,
 }
 
-/// Days of the proleptic Gregorian calendar, counted in eras of 400 years that begin in March.
+/// Converts to the proleptic Gregorian calendar, using 400-year eras that begin in March.
 const fn civil(unix_ms: u64) -> Civil {
     let days = unix_ms / 86_400_000;
     let shifted = days + 719_468;
@@ -29,8 +29,8 @@ const fn civil(unix_ms: u64) -> Civil {
     }
 }
 
-/// Writes numbers into a text: each has its place, its width, and its value. Each read has a date: it is made in
-/// place.
+/// Writes each `(offset, width, value)` into a template. It avoids allocation because every config
+/// read formats a date.
 fn filled<const N: usize>(mut text: [u8; N], numbers: &[(usize, usize, u64)]) -> [u8; N] {
     for (at, width, number) in numbers {
         let mut number = *number;
@@ -42,7 +42,7 @@ fn filled<const N: usize>(mut text: [u8; N], numbers: &[(usize, usize, u64)]) ->
     text
 }
 
-/// `Tue, 14 Nov 2023 22:13:20 GMT`, as `Last-Modified` wants it.
+/// Formats a time for `Last-Modified`: `Tue, 14 Nov 2023 22:13:20 GMT`.
 pub(crate) fn rfc1123(unix_ms: u64) -> [u8; 29] {
     const DAYS: &[u8] = b"SunMonTueWedThuFriSat";
     const MONTHS: &[u8] = b"JanFebMarAprMayJunJulAugSepOctNovDec";
@@ -60,7 +60,7 @@ const fn clock(second_of_day: u64) -> [u64; 3] {
     [second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60]
 }
 
-/// `2023-11-14T22:13:20.123+00:00`, as the reference's JSON has it.
+/// Formats a time as in Nacos's JSON: `2023-11-14T22:13:20.123+00:00`.
 pub(crate) fn iso8601(unix_ms: u64) -> String {
     let Civil { year, month, day, weekday: _, second_of_day } = civil(unix_ms);
     let [hour, minute, second] = clock(second_of_day);
@@ -70,7 +70,7 @@ pub(crate) fn iso8601(unix_ms: u64) -> String {
     text.iter().copied().map(char::from).collect()
 }
 
-/// `20231114221320`, as names of files have it.
+/// Formats a time for file names: `20231114221320`.
 pub(crate) fn compact(unix_ms: u64) -> String {
     let Civil { year, month, day, weekday: _, second_of_day } = civil(unix_ms);
     let [hour, minute, second] = clock(second_of_day);
@@ -79,7 +79,7 @@ pub(crate) fn compact(unix_ms: u64) -> String {
     filled(filled(*b"______________", &date), &time).iter().copied().map(char::from).collect()
 }
 
-/// As an archive has it; the earliest that it can have when it cannot have this one.
+/// Converts a time to a ZIP timestamp. An out-of-range time becomes the earliest valid one.
 pub(crate) fn zip_time(unix_ms: u64) -> zip::DateTime {
     let Civil { year, month, day, weekday: _, second_of_day } = civil(unix_ms);
     let small = |number: u64| u8::try_from(number).unwrap_or_default();

@@ -1,14 +1,14 @@
-//! Bytes and addresses as text.
+//! Formatting of bytes and IP addresses.
 
 use std::net::IpAddr;
 
-/// As hexadecimal digits.
+/// Encodes bytes as lowercase hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// An address as its own `to_string` has it, for what every request asks: with four numbers in a tenth of
-/// the time.
+/// Formats an address like `to_string`, but about ten times faster for IPv4. It runs for every
+/// request.
 pub(crate) fn address(ip: IpAddr) -> String {
     let IpAddr::V4(ip) = ip else { return ip.to_string() };
     let digit = |value: u8| char::from(b'0' + value % 10);

@@ -1,6 +1,6 @@
-//! Requests in JSON, read as leniently as the reference does: unknown fields are
-//! ignored, numbers and texts stand for each other, null is absent, what follows the first value
-//! does not count. A field is read when it is asked for: most requests have more than is needed.
+//! Parses JSON requests as leniently as Nacos does: unknown fields are ignored, numbers and strings
+//! are interchangeable, null means absent, and data after the first value is ignored. Fields are
+//! parsed on demand, because most requests contain more than the server needs.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,10 +10,10 @@ use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// The fields of one object: where their names and their values are.
+/// The fields of a JSON object, as byte ranges of their names and values.
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
-    /// The request, whose bytes all objects in it share.
+    /// The request body, shared by all objects in it.
     json: Bytes,
     fields: Vec<(FieldName, Range<usize>)>,
 }
@@ -21,23 +21,23 @@ pub(crate) struct Fields {
 #[derive(Debug)]
 enum FieldName {
     At(Range<usize>),
-    /// It had an escape.
+    /// A name that contained an escape, decoded.
     Read(Box<str>),
 }
 
-/// Objects in one list: each takes many times the memory that its text does.
+/// Maximum number of objects in a list. A parsed object takes many times the memory of its JSON.
 const MOST_OBJECTS: usize = 20_000;
 
-/// Why a body is no request.
+/// The reason a request body cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// Not JSON, or a field of another kind.
+    /// The body is invalid JSON, or a field has the wrong type.
     Malformed,
-    /// `null`.
+    /// The body is `null`.
     Null,
 }
 
-/// An object that was looked at as far as its fields: their places are addresses in memory.
+/// An object split into fields. The ranges are memory addresses, not yet offsets.
 struct ParsedObject(Vec<(FieldName, Range<usize>)>);
 
 impl<'de> Deserialize<'de> for ParsedObject {
@@ -70,17 +70,17 @@ impl<'de> Deserialize<'de> for ParsedObject {
     }
 }
 
-/// Borrowed unless it has an escape.
+/// A JSON string, borrowed unless it contains an escape.
 #[derive(serde::Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// A value of one kind, as it was written.
+/// Deserializes a raw value without type coercion.
 fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Unreadable> {
     serde_json::from_slice(json).map_err(|_| Unreadable::Malformed)
 }
 
 impl Fields {
-    /// Reads a request.
+    /// Parses a request body.
     ///
     /// # Errors
     /// [`Unreadable`].
@@ -92,17 +92,17 @@ impl Fields {
             Some(Err(_)) | None => return Err(Unreadable::Malformed),
         };
         let fields = Self::of(body, object);
-        // Fields that all requests have.
+        // Check the type of the field that every request has.
         fields.borrowed("requestId")?;
         Ok(fields)
     }
 
-    /// Bytes of the request.
+    /// Returns the size of the request body.
     pub(crate) const fn len(&self) -> usize {
         self.json.len()
     }
 
-    /// Shares the bytes of `json`, in which the object was found.
+    /// Converts the addresses of an object that was parsed from `json` into offsets.
     fn of(json: &Bytes, ParsedObject(mut fields): ParsedObject) -> Self {
         let begin = json.as_ptr().addr();
         let within = |at: &mut Range<usize>| {
@@ -125,22 +125,22 @@ impl Fields {
         })
     }
 
-    /// Of two fields of one name the last counts.
+    /// Returns a field's raw value. The last of duplicate fields wins.
     fn find(&self, name: &str) -> Option<&[u8]> {
         self.all().rfind(|(held, _)| *held == name.as_bytes()).map(|(_, value)| value)
     }
 
-    /// A text; `None` when it is absent or null.
+    /// Returns a string field, or `None` if it is absent or null.
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, Unreadable> {
         Ok(self.borrowed(name)?.map(Cow::into_owned))
     }
 
-    /// The same, where it stands if it has no escape.
+    /// Like [`Self::text`], but borrows the value unless it contains an escape.
     pub(crate) fn borrowed(&self, name: &str) -> Result<Option<Cow<'_, str>>, Unreadable> {
         self.find(name).map_or(Ok(None), as_text)
     }
 
-    /// A truth value, `default` when it is absent.
+    /// Returns a boolean field, or `default` if it is absent.
     pub(crate) fn flag(&self, name: &str, default: bool) -> Result<bool, Unreadable> {
         let Some(value) = self.find(name) else { return Ok(default) };
         match value.first() {
@@ -156,14 +156,14 @@ impl Fields {
         }
     }
 
-    /// An object; `None` when it is absent or null.
+    /// Returns an object field, or `None` if it is absent or null.
     pub(crate) fn object(&self, name: &str) -> Result<Option<Self>, Unreadable> {
         let Some(value) = self.find(name) else { return Ok(None) };
         let object: Option<ParsedObject> = read(value)?;
         Ok(object.map(|object| Self::of(&self.json, object)))
     }
 
-    /// A list of objects, empty when it is absent.
+    /// Returns a list of objects, which is empty if the field is absent.
     pub(crate) fn objects(&self, name: &str) -> Result<Vec<Self>, Unreadable> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
         let items: Vec<&RawValue> = read::<Option<_>>(value)?.unwrap_or_default();
@@ -174,7 +174,7 @@ impl Fields {
         items.into_iter().map(object).collect()
     }
 
-    /// A list of texts, empty when it is absent.
+    /// Returns a list of strings, which is empty if the field is absent.
     pub(crate) fn list(&self, name: &str) -> Result<Vec<String>, Unreadable> {
         let Some(value) = self.find(name) else { return Ok(Vec::new()) };
         let items: Option<Vec<&RawValue>> = read(value)?;
@@ -183,7 +183,7 @@ impl Fields {
         texts.map(|text| text.map(Cow::into_owned)).collect()
     }
 
-    /// All fields as texts: labels. Those of another kind are left out.
+    /// Returns all scalar fields as strings, for use as labels.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (String, String)> {
         self.all().filter_map(|(name, value)| {
             let name = String::from_utf8_lossy(name).into_owned();
@@ -192,7 +192,7 @@ impl Fields {
     }
 }
 
-/// A value that was found to be JSON, as a text: a number as it was written.
+/// Converts a valid JSON scalar to a string. A number keeps its original spelling.
 fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, Unreadable> {
     match json {
         [b'n', ..] => Ok(None),
@@ -205,7 +205,7 @@ fn as_text(json: &[u8]) -> Result<Option<Cow<'_, str>>, Unreadable> {
     }
 }
 
-/// Entry point of the fuzz target `fields`: whatever the bytes, reading ends without a panic.
+/// Entry point of the fuzz target `fields`. Checks that parsing terminates without a panic.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz(bytes: &[u8]) {
     let Ok(fields) = Fields::parse(&Bytes::copy_from_slice(bytes)) else { return };

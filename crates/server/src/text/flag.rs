@@ -1,6 +1,6 @@
-//! Flags as the reference's framework reads them out of parameters.
+//! Parses boolean request parameters as Nacos's Spring framework does.
 
-/// Whether a text says yes or no; `None` for what says neither.
+/// Parses a boolean. Returns `None` for an unrecognized value.
 pub(crate) fn parse(text: &str) -> Option<bool> {
     let is_one_of = |words: [&str; 4]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     let is_on = is_one_of(["true", "on", "yes", "1"]);

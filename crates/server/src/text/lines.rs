@@ -1,22 +1,22 @@
-//! Lines as editors count them: they end with `\n`, `\r\n` or `\r`.
+//! Line and column positions as editors count them. A line ends with `\n`, `\r\n` or `\r`.
 
-/// How many lines end in a text that does not end between `\r` and `\n`.
+/// Counts the line endings in `text`, which must not end between `\r` and `\n`.
 pub(crate) fn ends(text: &[u8]) -> usize {
     let ends = text.iter().filter(|byte| is_end(byte)).count();
     ends - text.windows(2).filter(|pair| *pair == b"\r\n").count()
 }
 
-/// Whether a byte ends a line, or is the first of two that do.
+/// Returns whether a byte is part of a line ending.
 pub(crate) const fn is_end(byte: &u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
-/// Line and column of the character at a byte, both from 1; columns are UTF-16 units. What is behind the end is
-/// taken for it.
+/// Converts a byte offset to a line and column, both starting at 1. Columns are in UTF-16 code
+/// units. An offset past the end is clamped.
 pub(crate) fn place(text: &str, byte: usize) -> (usize, usize) {
     let byte = (0..=byte.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
     let mut head = text.get(..byte.unwrap_or_default()).unwrap_or_default();
-    // Between the two bytes of a line end is in front of it.
+    // An offset inside `\r\n` counts as the position before it.
     if text.get(head.len()..).is_some_and(|rest| rest.starts_with('\n')) {
         head = head.strip_suffix('\r').unwrap_or(head);
     }
@@ -25,7 +25,7 @@ pub(crate) fn place(text: &str, byte: usize) -> (usize, usize) {
     (ends(head.as_bytes()) + 1, column)
 }
 
-/// The byte of a character that is said by line and character, both from 0.
+/// Converts a zero-based line and character index to a byte offset.
 pub(crate) fn byte(text: &str, line: usize, character: usize) -> usize {
     let mut starts =
         std::iter::once(0).chain(text.match_indices(['\r', '\n']).filter_map(|(at, end)| {

@@ -1,37 +1,36 @@
-//! Query strings, url-encoded forms and multipart forms → pairs in the order they were sent.
+//! Parses query strings, URL-encoded forms and multipart forms into ordered name-value pairs.
 //!
-//! Decoding is strict: a name or a used value that is not percent-encoded UTF-8 is refused, never
-//! guessed. Values are decoded when they are asked for, each once, into an allocation of exactly
-//! their size. Depends on nothing of this crate, so that the fuzz targets can include it.
+//! Decoding is strict: a name or a requested value that is not percent-encoded UTF-8 is rejected.
+//! Values are decoded on demand, into an allocation of exactly their size. The file has no
+//! dependencies on this crate, so that the fuzz targets can include it.
 
 use std::borrow::Cow;
 
-/// Most parameters of one request, as the reference's container counts.
+/// Maximum number of parameters in a request, as in Nacos's servlet container.
 pub(crate) const MAX_PAIRS: usize = 10_000;
 
-/// Why parameters cannot be read.
+/// The reason parameters cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Malformed {
-    /// A text that is not percent-encoded UTF-8.
+    /// A name or value is not percent-encoded UTF-8.
     Encoding,
-    /// A multipart form without its boundaries.
+    /// A multipart form has missing or invalid boundaries.
     Multipart,
-    /// More than [`MAX_PAIRS`].
+    /// There are more than [`MAX_PAIRS`] parameters.
     Count,
 }
 
 /// A request body that holds parameters.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Form<'a> {
-    /// No body, or one of another kind.
+    /// No body, or a body of another content type.
     None,
     /// `application/x-www-form-urlencoded`
     UrlEncoded(&'a [u8]),
     /// `multipart/form-data`
     Multipart {
-        /// From the `Content-Type`.
+        /// The boundary from the `Content-Type` header.
         boundary: &'a str,
-        /// The body.
         body: &'a [u8],
     },
 }
@@ -49,19 +48,19 @@ struct Pair<'a> {
     coding: Coding,
 }
 
-/// The parameters of one request, those of the query first.
+/// The parameters of a request. Query parameters precede form parameters.
 #[derive(Debug)]
 pub(crate) struct Pairs<'a> {
     pairs: Vec<Pair<'a>>,
-    /// The first part of a multipart form that is a file, as it came.
+    /// The raw content of the first file in a multipart form.
     file: Option<&'a [u8]>,
 }
 
 impl<'a> Pairs<'a> {
-    /// Splits query and form and decodes the names.
+    /// Splits the query and the form into pairs, and decodes the names.
     ///
     /// # Errors
-    /// [`Malformed`] says how.
+    /// [`Malformed`].
     pub(crate) fn parse(query: &'a str, form: Form<'a>) -> Result<Self, Malformed> {
         let mut parsed = Self { pairs: Vec::with_capacity(8), file: None };
         parsed.url_encoded(query.as_bytes())?;
@@ -73,7 +72,7 @@ impl<'a> Pairs<'a> {
         Ok(parsed)
     }
 
-    /// The first value of a parameter, decoded; `None` when it was not sent.
+    /// Returns the first value of a parameter, decoded, or `None` if it is absent.
     ///
     /// # Errors
     /// [`Malformed::Encoding`] when that value is not percent-encoded UTF-8.
@@ -81,7 +80,7 @@ impl<'a> Pairs<'a> {
         self.all(name).next().transpose()
     }
 
-    /// All values of a parameter, decoded as they are asked for.
+    /// Returns all values of a parameter, decoding them lazily.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = Result<Cow<'a, str>, Malformed>> {
         self.pairs.iter().filter(move |pair| pair.name == name).map(|pair| match pair.coding {
             Coding::Percent => decode(pair.value),
@@ -89,7 +88,7 @@ impl<'a> Pairs<'a> {
         })
     }
 
-    /// All values of a parameter that is a list, with commas between them; `None` when it was not sent.
+    /// Returns all values of a parameter joined with commas, or `None` if it is absent.
     ///
     /// # Errors
     /// As [`Pairs::first`].
@@ -98,7 +97,7 @@ impl<'a> Pairs<'a> {
         Ok((!values.is_empty()).then(|| values.join(",")))
     }
 
-    /// The first of these parameters whose value is more than white space; empty when none is.
+    /// Returns the first non-blank value of the named parameters, or an empty string.
     ///
     /// # Errors
     /// As [`Pairs::first`].
@@ -113,12 +112,12 @@ impl<'a> Pairs<'a> {
         Ok(Cow::Borrowed(""))
     }
 
-    /// Whether the parameter was sent with exactly this value, of plain letters.
+    /// Returns whether the parameter has exactly this value, compared without decoding.
     pub(crate) fn is(&self, name: &str, value: &str) -> bool {
         self.pairs.iter().any(|pair| pair.name == name && pair.value == value.as_bytes())
     }
 
-    /// The uploaded file, if there is one.
+    /// Returns the uploaded file.
     pub(crate) const fn file(&self) -> Option<&'a [u8]> {
         self.file
     }
@@ -146,7 +145,7 @@ impl<'a> Pairs<'a> {
 
     fn multipart(&mut self, boundary: &str, body: &'a [u8]) -> Result<(), Malformed> {
         let delimiter = [b"\r\n--", boundary.as_bytes()].concat();
-        // The first delimiter may stand at the very start, without a line end before it.
+        // The first delimiter may be at the very start, without a preceding line break.
         let opening = delimiter.get(2..).ok_or(Malformed::Multipart)?;
         let mut rest = match body.strip_prefix(opening) {
             Some(rest) => rest,
@@ -154,7 +153,8 @@ impl<'a> Pairs<'a> {
         };
         while !rest.starts_with(b"--") {
             let (_, part) = split_once(rest, b"\r\n").ok_or(Malformed::Multipart)?;
-            // The search starts at the line end before the headers, for a part without data.
+            // The data slice keeps the line break after the headers, so that an empty part is found
+            // too.
             let (head, _) = split_once(part, b"\r\n\r\n").ok_or(Malformed::Multipart)?;
             let data = part.get(head.len() + 2..).ok_or(Malformed::Multipart)?;
             let (data, next) = split_once(data, &delimiter).ok_or(Malformed::Multipart)?;
@@ -170,10 +170,10 @@ impl<'a> Pairs<'a> {
     }
 }
 
-/// What a part of a multipart form is.
+/// The type of a multipart form's part.
 enum FormPart {
     Field(String),
-    /// Something with a file name, which is no parameter.
+    /// A part with a file name, which is not a parameter.
     File,
 }
 
@@ -195,7 +195,7 @@ fn part_of(head: &str) -> Option<FormPart> {
     field
 }
 
-/// What stands before and after the first occurrence of a mark.
+/// Splits `text` at the first occurrence of `mark`.
 fn split_once<'a>(text: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let first = mark.first()?;
     let mut from = 0;
@@ -216,7 +216,7 @@ fn text(bytes: &[u8]) -> Result<Cow<'_, str>, Malformed> {
 /// Decodes `%XX` and `+`, borrowing when there is nothing to decode.
 ///
 /// # Errors
-/// [`Malformed::Encoding`] for an incomplete escape or bytes that are no UTF-8.
+/// [`Malformed::Encoding`] for an incomplete escape or invalid UTF-8.
 pub(crate) fn decode(raw: &[u8]) -> Result<Cow<'_, str>, Malformed> {
     if !raw.iter().any(|byte| matches!(byte, b'%' | b'+')) {
         return text(raw);
@@ -247,15 +247,15 @@ const fn hex(digit: &u8) -> Option<u8> {
     }
 }
 
-/// Encodes as the reference's answers are: letters, digits and `.*_-` stay, a space becomes `+`,
-/// everything else `%XX`.
+/// URL-encodes a string as Nacos does: letters, digits and `.*_-` are kept, a space becomes `+`,
+/// and every other byte becomes `%XX`.
 pub(crate) fn encoded(text: &str) -> String {
     let mut into = String::new();
     encode(text, &mut into);
     into
 }
 
-/// The same, at the end of a text.
+/// Like [`encoded`], but appends to `into`.
 pub(crate) fn encode(text: &str, into: &mut String) {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let digit = |value: u8| DIGITS.get(usize::from(value & 15)).copied().map_or('0', char::from);
@@ -270,7 +270,8 @@ pub(crate) fn encode(text: &str, into: &mut String) {
     }
 }
 
-/// Entry point of the fuzz target `form`: whatever the bytes, decoding ends and agrees with itself.
+/// Entry point of the fuzz target `form`. Checks that parsing terminates and that values
+/// round-trip.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz_form(bytes: &[u8]) {
     let (boundary, body) = split_once(bytes, b"\n").unwrap_or((b"x", bytes));

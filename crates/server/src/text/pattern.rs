@@ -1,7 +1,7 @@
-//! Patterns in which `*` stands for any characters.
+//! Glob patterns in which `*` matches any characters.
 
-/// Whether a pattern covers a text. Each piece is looked for once, left to right: linear in both for
-/// patterns without overlaps, and never exponential.
+/// Returns whether a pattern matches a string. Each literal piece is searched once, left to right,
+/// so matching never backtracks.
 pub(crate) fn covers(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut left) = text.strip_prefix(first) else { return false };

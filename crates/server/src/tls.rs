@@ -1,5 +1,5 @@
-//! TLS at the ports of clients. The same port takes plain connections, too: always those of this machine,
-//! the others unless the setting `tls` says otherwise.
+//! TLS on the client ports. The same ports accept plaintext: always from this host, and from other
+//! hosts unless the `tls` setting requires TLS.
 
 pub(crate) mod expiry;
 pub(crate) mod files;
@@ -27,25 +27,25 @@ use self::files::{Content, Fault, Files};
 use crate::metrics::Metrics;
 use crate::sockets::is_this_machine;
 
-/// Until the first byte has come, and for a handshake.
+/// Timeout for the first byte, and separately for the handshake.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The first byte of TLS; requests begin with a letter.
+/// The first byte of a TLS handshake. A plaintext request starts with a letter.
 const HANDSHAKE: u8 = 0x16;
-/// How often the files are looked at.
+/// Interval at which the certificate files are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// What is spoken at a port.
+/// The application protocol of a port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Protocol {
     Http,
     Grpc,
 }
 
-/// A connection that has said how it goes on.
+/// An accepted connection, classified by its first byte.
 pub(crate) enum Arrival {
     Plain(TcpStream),
     Secure(Box<TlsStream<TcpStream>>),
-    /// Plain, where TLS is required.
+    /// A plaintext connection where TLS is required.
     Unwanted(TcpStream),
 }
 
@@ -61,7 +61,7 @@ impl Acceptors {
     }
 }
 
-/// See the module.
+/// The TLS acceptors of the client ports.
 pub(crate) struct Tls {
     files: Files,
     is_required: bool,
@@ -75,19 +75,19 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files. Blocking.
+    /// Loads the certificate files. Blocking.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A file is unreadable or invalid.
     pub(crate) fn new(files: Files, is_required: bool) -> Result<Self, Fault> {
         let acceptors = RwLock::new(Acceptors::of(&files.read()?)?);
         Ok(Self { files, is_required, acceptors })
     }
 
-    /// Waits for a connection's first byte, and agrees upon keys if it is one of TLS.
+    /// Waits for a connection's first byte, and performs the handshake if it starts TLS.
     ///
     /// # Errors
-    /// It says nothing, breaks off or does not agree.
+    /// The client times out or disconnects, or the handshake fails.
     pub(crate) async fn receive(
         &self,
         stream: TcpStream,
@@ -98,7 +98,7 @@ impl Tls {
         let mut first = [0];
         timeout(PATIENCE, stream.peek(&mut first)).await??;
         if first != [HANDSHAKE] {
-            // Who has the address that was called is on this machine, too.
+            // A peer with the same address as the listener is also on this host.
             let is_here = is_this_machine(peer) || stream.local_addr()?.ip() == peer;
             if !is_here {
                 metrics.plain_connections.inc();
@@ -115,7 +115,7 @@ impl Tls {
         Ok(Arrival::Secure(Box::new(stream)))
     }
 
-    /// Takes over what the files hold when it changes: new connections get it.
+    /// Reloads the certificates when their files change. Only new connections are affected.
     pub(crate) async fn follow(self: Arc<Self>, expiry: Arc<Expiry>) {
         let take = |content: &Content| {
             *self.acceptors.write() = Acceptors::of(content)?;
@@ -125,8 +125,8 @@ impl Tls {
     }
 }
 
-/// Gives what files hold to who uses it, at first and when it changes. What does not fit is told, and the old
-/// goes on.
+/// Passes the files' content to `take` at the start and after each change. Invalid content is
+/// logged, and the previous certificates stay in use.
 async fn follow(files: Files, expiry: Arc<Expiry>, take: impl Fn(&Content) -> Result<(), Fault>) {
     let mut ticks = interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

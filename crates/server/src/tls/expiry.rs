@@ -1,5 +1,5 @@
-//! When certificates end that this node shows, or trusts others by: a metric for each file of them, and a line in
-//! the log each day from two weeks before.
+//! Expiry monitoring for the certificates that this node presents or trusts: a metric per file, and
+//! a daily warning from two weeks before expiry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use x509_parser::parse_x509_certificate;
 use crate::clock;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
-/// From then on it is told.
+/// Remaining validity below which warnings are logged.
 const SOON_SECONDS: i64 = 14 * DAY_SECONDS;
 const LOOK_EVERY: Duration = Duration::from_mins(1);
 
@@ -26,17 +26,16 @@ struct FileLabels {
     setting: &'static str,
 }
 
-/// The certificate of a file that ends first. Times are in seconds since 1970.
+/// The certificate in a file that expires first. Times are in Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct EarliestEnd {
     end: i64,
-    /// Whose it is.
     subject: String,
-    /// When that was last told.
+    /// Time of the last warning.
     told: Option<i64>,
 }
 
-/// See the module.
+/// The earliest certificate expiry for each setting.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     ends: Family<FileLabels, Gauge>,
@@ -55,12 +54,12 @@ impl Expiry {
         Arc::new(expiry)
     }
 
-    /// Notes what the file of a setting holds, as far as it is used. Of several certificates of the same subject
-    /// the last counts: the others have been renewed.
+    /// Records the certificates in a setting's file. Of several with the same subject only the
+    /// latest expiry applies, because the others have been renewed.
     pub(crate) fn note(&self, setting: &'static str, certificates: &[CertificateDer<'_>]) {
         let mut ends = BTreeMap::new();
         for certificate in certificates {
-            // What cannot be read is told by who uses it.
+            // A malformed certificate is reported by the code that loads it.
             let Ok((_, read)) = parse_x509_certificate(certificate) else { continue };
             let end = ends.entry(read.subject().to_string()).or_insert(i64::MIN);
             *end = read.validity().not_after.timestamp().max(*end);
@@ -75,7 +74,7 @@ impl Expiry {
         }
     }
 
-    /// What there is to tell at this time.
+    /// Returns the warnings that are due at `now`.
     fn news(&self, now: i64) -> Vec<String> {
         let mut news = Vec::new();
         for (setting, EarliestEnd { end, subject, told }) in &mut *self.held.lock() {
@@ -95,7 +94,7 @@ impl Expiry {
         news
     }
 
-    /// Tells what ends soon, each day anew.
+    /// Logs a daily warning for each file with an expiring certificate.
     pub(crate) async fn tell(self: Arc<Self>) {
         let mut ticks = interval(LOOK_EVERY);
         loop {
@@ -135,7 +134,7 @@ mod tests {
         assert_eq!(when, days);
         assert!(told[0].1.contains("expires in 13 days"), "{}", told[0].1);
         assert!(told[14].1.contains("has expired"), "{}", told[14].1);
-        // Read again, it is no news; renewed, it is.
+        // Reloading the same file does not repeat the warning, but a different certificate does.
         expiry.note("tls_certificate_file", &[fixture("server.pem"), fixture("ca.pem")]);
         assert_eq!(expiry.news(end), Vec::<String>::new());
         expiry.note("tls_certificate_file", &[fixture("other.pem")]);

@@ -15,7 +15,7 @@ use super::pem::{self, PemError};
 use super::rejection::{CertificateRejection, names_issuer, parse};
 use super::verifier::{ClientVerifier, ServerVerifier};
 
-/// What is wrong, and the setting that names the file.
+/// A problem with a TLS file, and the setting that names the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) setting: &'static str,
@@ -29,39 +29,39 @@ const ISSUER_CA: &str = "issuer_ca_file";
 pub(crate) struct TlsSettingNames {
     pub(crate) certificate: &'static str,
     pub(crate) key: &'static str,
-    /// Who vouches for the other end.
+    /// The setting for the CA certificates that verify the remote end.
     pub(crate) authorities: &'static str,
 }
 
-/// Of the ports for clients.
+/// The settings for the client ports.
 pub(crate) const CLIENTS: &TlsSettingNames = &TlsSettingNames {
     certificate: "tls_certificate_file",
     key: "tls_key_file",
     authorities: "tls_client_ca_file",
 };
 
-/// Of the port for other nodes.
+/// The settings for the peer port.
 pub(crate) const NODES: &TlsSettingNames = &TlsSettingNames {
     certificate: "peer_certificate_file",
     key: "peer_key_file",
     authorities: "peer_ca_file",
 };
 
-/// Where they are.
+/// The paths of one port's TLS files.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
     pub(crate) names: &'static TlsSettingNames,
     pub(crate) certificate: PathBuf,
-    /// None: in the file of the certificate.
+    /// `None` if the key is in the certificate file.
     pub(crate) key: Option<PathBuf>,
-    /// Whose certificates the other end must show.
+    /// The CA certificates that verify the remote end.
     pub(crate) authorities: Option<PathBuf>,
 }
 
-/// A path, and what was there.
+/// A file's path and content.
 type PemFile = (String, Vec<u8>);
 
-/// What they hold.
+/// The content of one port's TLS files.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Content {
     names: &'static TlsSettingNames,
@@ -79,10 +79,10 @@ fn read(setting: &'static str, path: &Path) -> Result<PemFile, Fault> {
 }
 
 impl Files {
-    /// Reads them. Blocking.
+    /// Reads the files. Blocking.
     ///
     /// # Errors
-    /// The first that cannot be read.
+    /// A file cannot be read.
     pub(crate) fn read(&self) -> Result<Content, Fault> {
         let Self { names, certificate, key, authorities } = self;
         let certificate = read(names.certificate, certificate)?;
@@ -133,10 +133,10 @@ pub(crate) fn trust(authorities: &[CertificateDer<'static>]) -> Result<ClientCon
     Ok(config.with_no_client_auth())
 }
 
-/// The same client, which shows a certificate when it is asked for one. Blocking.
+/// Returns a copy of `client` that presents a client certificate on request. Blocking.
 ///
 /// # Errors
-/// What is wrong with the files.
+/// A file is unreadable or invalid.
 pub(crate) fn showing(
     client: &ClientConfig,
     certificate: PathBuf,
@@ -242,25 +242,26 @@ impl Content {
         }
     }
 
-    /// Whose certificates the other end must show; none: it needs none.
+    /// Returns the CA certificates that verify the remote end. If there are none, it needs no
+    /// certificate.
     ///
     /// # Errors
-    /// What is wrong with their file.
+    /// The CA file is invalid.
     pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, Fault> {
         let Some(file) = &self.authorities else { return Ok(Vec::new()) };
         ca_certificates(self.names.authorities, file)
     }
 
-    /// All certificates, by the settings that name their files.
+    /// Returns all certificates, grouped by the setting that names their file.
     pub(crate) fn all(&self) -> [(&'static str, Vec<CertificateDer<'static>>); 2] {
         let (names, own) = (self.names, self.chain().unwrap_or_default());
         [(names.certificate, own), (names.authorities, self.authorities().unwrap_or_default())]
     }
 
-    /// What a listener needs for connections over which this protocol is spoken.
+    /// Builds a server configuration for the ALPN protocol `protocol`.
     ///
     /// # Errors
-    /// What does not fit.
+    /// A file is invalid, or the key does not match the certificate.
     pub(crate) fn config(&self, protocol: &[u8]) -> Result<ServerConfig, Fault> {
         let provider = Arc::new(default_provider());
         let pair = SingleCertAndKey::from(self.pair()?);

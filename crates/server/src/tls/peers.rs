@@ -1,4 +1,4 @@
-//! Certificates of nodes: from their files to the connections between them.
+//! Loads and reloads the certificates for connections between nodes.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::files::{Content, Fault, Files, NODES};
 use super::follow;
 use super::rejection::CertificateRejection;
 
-/// See the module.
+/// The peer certificates and the files that they come from.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerTls {
     files: Files,
@@ -18,10 +18,10 @@ pub(crate) struct PeerTls {
 }
 
 impl PeerTls {
-    /// Reads the files. Blocking.
+    /// Loads the certificate files. Blocking.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A file is unreadable or invalid.
     pub(crate) fn new(files: Files, is_required: bool) -> Result<Self, Fault> {
         let content = files.read()?;
         let (own, authorities) = (content.pair()?, content.authorities()?);
@@ -30,7 +30,7 @@ impl PeerTls {
         Ok(Self { files, certificates })
     }
 
-    /// Takes over what the files hold when it changes.
+    /// Reloads the certificates when their files change.
     pub(crate) async fn follow(self, expiry: Arc<Expiry>) {
         let Self { files, certificates } = self;
         let take = |content: &Content| {

@@ -1,4 +1,4 @@
-//! What all front-ends share: the node, what clients may take, figures, and this node's part of naming.
+//! State shared by all protocols: the Raft node, client limits, metrics and naming.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use crate::rate::Rates;
 use crate::switches::SwitchCache;
 use crate::tls::Tls;
 
-/// Searches at one time, as the reference has (`nacos.config.search.max_capacity`).
+/// Maximum number of concurrent searches, as in Nacos (`nacos.config.search.max_capacity`).
 const SEARCHES: usize = 4;
-/// How long one who walks over everything waits for others who do.
+/// Maximum time that a scan waits for a permit.
 const TURN_WAIT: Duration = Duration::from_secs(8);
 
-/// Why somebody did not walk over everything.
+/// The reason a scan did not complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoWalk {
     #[error("too many concurrent list or search requests, try again later")]
@@ -39,58 +39,58 @@ pub(crate) enum NoWalk {
     Broken,
 }
 
-/// How requests reach this node.
+/// Settings of the client-facing listeners.
 #[derive(Debug, Clone)]
 pub(crate) struct Edge {
-    /// Below which path the routes of Nacos are, without a slash at its end.
+    /// Path prefix of the Nacos routes, without a trailing slash.
     pub(crate) context_path: String,
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
-    /// For the ports of clients.
+    /// TLS for the client ports.
     pub(crate) tls: Option<Arc<Tls>>,
 }
 
-/// What clients may take, in plain numbers.
+/// Limits and timeouts for client requests.
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
-    /// Room for connections, which all listeners share; who finds none is told so.
+    /// The connection limit, shared by all listeners. Clients beyond it get an error.
     pub(crate) room: Room,
-    /// How long a request's head may take to come, and a connection may idle between requests.
+    /// Timeout for request headers, and for an idle connection between requests.
     pub(crate) header_patience: Duration,
-    /// How long nothing of a request's body may come.
+    /// Maximum pause while a request body is received.
     pub(crate) body_patience: Duration,
-    /// Largest request body.
+    /// Maximum size of a request body.
     pub(crate) body_bytes: usize,
-    /// Bytes of all request bodies in memory.
+    /// Maximum total size of the request bodies in memory.
     pub(crate) bodies_in_flight_bytes: usize,
-    /// Requests of one user in a second; `None`: any number.
+    /// Maximum requests per second for one user. `None` is unlimited.
     pub(crate) requests_per_user: Option<usize>,
-    /// The same of one address.
+    /// Maximum requests per second from one address. `None` is unlimited.
     pub(crate) requests_per_address: Option<usize>,
-    /// Characters of an instance's metadata; `None`: as follows from the dialect.
+    /// Maximum characters of instance metadata. `None` uses the protocol's default.
     pub(crate) metadata: Option<usize>,
-    /// Distinct keys of one poll.
+    /// Maximum number of distinct keys in one poll.
     pub(crate) keys_per_poll: usize,
-    /// How long a write waits for its majority and a read for the state it wants.
+    /// Timeout for a write to commit, and for a read to reach the requested revision.
     pub(crate) deadline: Duration,
-    /// Shortest time that a long poll is held, unless a switch says otherwise.
+    /// Minimum time that a long poll is held, unless a switch overrides it.
     pub(crate) poll_hold_min: Duration,
-    /// How long history is kept, in days.
+    /// History retention in days.
     pub(crate) history_days: u64,
-    /// Whether v1's and v2's routes of the console are served.
+    /// Whether the v1 and v2 console routes are served.
     pub(crate) old_console: bool,
-    /// Whether v1's and v2's routes of administrators are served.
+    /// Whether the v1 and v2 admin routes are served.
     pub(crate) old_admin: bool,
 }
 
-/// What all requests share.
+/// Handle to the state that all requests share.
 #[derive(Clone)]
 pub(crate) struct App {
     shared: Arc<AppState>,
 }
 
-/// See [`App`].
+/// The state behind [`App`].
 pub(crate) struct AppState {
     pub(crate) node: Node,
     pub(crate) limits: Limits,
@@ -98,30 +98,29 @@ pub(crate) struct AppState {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) bodies: Budget,
-    /// What imported files take: nobody who sends one keeps requests out.
+    /// Memory for uploaded archives, separate so that imports cannot starve other requests.
     pub(crate) imports: Budget,
-    /// What bodies take that have to be read to know who sends them.
+    /// Memory for bodies that must be read before the caller can be authenticated.
     pub(crate) strangers: Budget,
-    /// What large answers take until they are sent: nobody who reads slowly keeps requests out.
+    /// Memory for large unsent responses, separate so that slow readers cannot starve requests.
     pub(crate) answers: Budget,
-    /// Requests of each caller.
+    /// Per-user and per-address rate limits.
     pub(crate) rates: Rates,
     pub(crate) switches: SwitchCache,
-    /// Who may do what.
     pub(crate) access: Access,
-    /// Who did what.
     pub(crate) audit: Arc<Audit>,
     pub(crate) self_ip: Box<str>,
     pub(crate) naming: Arc<Naming>,
-    /// Lets operators in from beyond this machine.
+    /// The secrets that authenticate operators on other hosts.
     pub(crate) cluster_secrets: Vec<String>,
-    /// Searches at one time; each walks over all configurations.
+    /// Limits concurrent searches, each of which scans all configs.
     pub(crate) searches: Arc<Semaphore>,
-    /// Lists at one time that are made of all services: clients need them, whoever searches.
+    /// Limits concurrent scans of all services. Clients depend on these, so searches must not block
+    /// them.
     pub(crate) service_lists: Arc<Semaphore>,
-    /// Who has read what a publish waits for.
+    /// Tracks reads of the configs whose publishers are waiting for listeners.
     pub(crate) fetched: Fetched,
-    /// Changes that go on when their client has gone.
+    /// Writes that continue after their client disconnects.
     pub(crate) changing: TaskTracker,
 }
 
@@ -134,13 +133,13 @@ impl Deref for App {
 }
 
 impl App {
-    /// Whether this node serves clients.
+    /// Returns whether this node is ready to serve clients.
     pub(crate) fn is_ready(&self) -> bool {
         self.node.is_ready() && self.access.stance() != Stance::Starting
     }
 
-    /// `registry` is what `/metrics` writes, with [`Metrics`] registered in it; `self_ip` is how
-    /// this node names itself in the persistence trace.
+    /// Creates the shared state. `registry` backs `/metrics` and already contains [`Metrics`].
+    /// `self_ip` identifies this node in the persistence trace.
     pub(crate) fn new(
         node: Node,
         (limits, edge): (Limits, Edge),
@@ -187,25 +186,25 @@ impl App {
         }
     }
 
-    /// Room for connections.
+    /// Returns the connection limiter.
     pub(crate) fn room(&self) -> &Room {
         &self.limits.room
     }
 
-    /// Whether rights count and nine tenths of the connections that clients can have are taken: then those go
-    /// first that were let do nothing yet.
+    /// Returns whether access control is enforced and 90% of the client connections are in use. If
+    /// so, connections without an authorized request are closed first.
     pub(crate) fn is_crowded(&self) -> bool {
         let (open, room) = (self.metrics.open_connections(), self.room().for_clients());
         open >= room - room / 10 && self.access.stance() == Stance::Enforcing
     }
 
-    /// A change of who may do what.
+    /// Returns the context for an access control change by `actor`.
     pub(crate) fn edit<'a>(&'a self, actor: &'a Actor) -> Edit<'a> {
         Edit { node: &self.node, access: &self.access, actor, deadline: self.deadline() }
     }
 
-    /// Walks over much off the request threads, by turns. Each that waits for one has a connection, of which
-    /// there is a limited number. It ends when its caller has gone.
+    /// Runs a long scan on a blocking thread once `turns` has a permit. The connection limit bounds
+    /// the number of waiters. The scan is canceled when the returned future is dropped.
     pub(crate) async fn walk<T: Send + 'static>(
         &self,
         turns: &Arc<Semaphore>,
@@ -213,7 +212,7 @@ impl App {
     ) -> Result<T, NoWalk> {
         let turn = timeout(TURN_WAIT, Arc::clone(turns).acquire_owned()).await;
         let turn = turn.ok().and_then(Result::ok).ok_or(NoWalk::Crowded)?;
-        // Dropped with the request.
+        // Dropping this guard with the request cancels the scan.
         let waited = Waited::default();
         let (app, is_waited) = (self.clone(), waited.watch());
         let walked = tokio::task::spawn_blocking(move || {

@@ -1,5 +1,5 @@
-//! What nodes ask each other beside the agreement, as JSON: a question that a node does not know is
-//! an error there, and its asker goes on without it.
+//! JSON queries between nodes, outside Raft. A node returns an error for a query that it does not
+//! know, and the requester continues without that node's response.
 
 use bytes::Bytes;
 use quorate_core::naming::ServiceKey;
@@ -11,96 +11,92 @@ use tokio::time::{Instant, timeout_at};
 use crate::audit::AuditFilter;
 use crate::machine;
 
-/// A question. Keys are those of records.
+/// A query to a peer. Config keys are in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// [`crate::operations::listeners::Claims`]
+    /// Returns [`crate::operations::listeners::ClientHashes`] by address.
     ListenersOfKey(String),
-    /// [`crate::operations::listeners::Claims`]
+    /// Returns [`crate::operations::listeners::ClientHashes`] by key.
     ListenersOfIp(String),
-    /// [`crate::operations::listeners::Counts`] of each.
+    /// Returns [`crate::operations::listeners::ListenerCounts`] for each key.
     CountListeners(Vec<String>),
-    /// The same, once this node has told its listeners of a revision.
+    /// Like `CountListeners`, but first waits until listeners have been notified of `revision`.
     CountListenersAt {
-        /// Which keys.
+        /// The config keys.
         keys: Vec<String>,
-        /// Which revision.
+        /// The revision to wait for.
         revision: u64,
     },
-    /// [`crate::operations::listeners::Counts`]
+    /// Returns the [`crate::operations::listeners::ListenerCounts`] for a dry run.
     AffectedListeners {
-        /// Which key.
         key: String,
-        /// Of the new content.
+        /// MD5 of the new content.
         md5: String,
         /// Kind and expression of a gray release's rule.
         rule: Option<(String, String)>,
     },
-    /// [`crate::operations::clients::Listening`]
+    /// Returns [`crate::operations::clients::Listening`].
     ClientsOfKey {
-        /// Which key.
         key: String,
-        /// Most clients that are listed.
+        /// Maximum number of clients to list.
         most: usize,
     },
-    /// What clients at an address say of themselves: a map of theirs.
+    /// Returns a map of the metrics that the clients at an address report.
     ClientMetrics {
-        /// The address.
         ip: String,
         /// `dataId+group+namespace`
         key: Option<String>,
     },
-    /// Who subscribed to a service here.
+    /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
-    /// Somebody removed a service, which has no instances.
+    /// Tells the node that an empty service was deleted.
     RemoveService(ServiceKey),
-    /// Who was refused there, or would have been.
+    /// Returns the requests that the node denied or would have denied.
     Refusals,
-    /// When credentials were used last there: a map of their ids, in seconds since 1970.
+    /// Returns the time of each credential's last use, in Unix seconds, by credential ID.
     Uses,
-    /// What its audit files have.
+    /// Returns matching records from the node's audit files.
     Audit(AuditFilter),
-    /// Whether they are whole.
+    /// Verifies the node's audit files.
     CheckAudit,
-    /// The connections of gRPC clients by their ids.
+    /// Returns the gRPC connections by ID.
     Connections,
-    /// [`Load`]
+    /// Returns [`Load`].
     Load,
-    /// Tells one gRPC client to connect elsewhere: whether there is one.
+    /// Tells one gRPC client to reconnect elsewhere. Returns whether the connection exists.
     Reset {
-        /// Of its connection.
+        /// The connection ID.
         id: String,
-        /// Where to.
+        /// The address to reconnect to.
         redirect: Option<String>,
     },
-    /// Tells gRPC clients to connect elsewhere until so many are left.
+    /// Tells gRPC clients to reconnect elsewhere until `count` connections remain.
     ReloadTo {
-        /// Which node is meant.
+        /// ID of the target node.
         node: u64,
-        /// Connections that may stay.
         count: usize,
-        /// Where to.
+        /// The address to reconnect to.
         redirect: Option<String>,
     },
 }
 
-/// How much a node has to do.
+/// The load of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Load {
     pub(crate) node: u64,
-    /// Where its HTTP is.
+    /// The node's HTTP address.
     pub(crate) address: String,
-    /// gRPC connections.
+    /// Number of gRPC connections.
     pub(crate) connections: usize,
-    /// Of the machine over a minute, as it says it.
+    /// The host's one-minute load average.
     pub(crate) load: String,
-    /// Share of the machine's processors in use.
+    /// The host's CPU utilization, from 0 to 1.
     #[serde(default = "machine::unknown")]
     pub(crate) cpu: f64,
 }
 
-/// The answer of this node and, given until when, those of all others; who does not answer by then is
-/// left out.
+/// Queries this node and, if `others_until` is set, all peers. Nodes that do not respond by that
+/// deadline are omitted.
 pub(crate) async fn ask_all<T: DeserializeOwned>(
     node: &Node,
     question: Question,
@@ -109,7 +105,7 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     ask_and_count(node, question, others_until).await.0
 }
 
-/// The same, and how many did not answer.
+/// Like [`ask_all`], but also returns the number of nodes without a valid response.
 pub(crate) async fn ask_and_count<T: DeserializeOwned>(
     node: &Node,
     question: Question,

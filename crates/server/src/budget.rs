@@ -1,5 +1,4 @@
-//! Bytes in memory that requests share: bounded for all together, with room that large ones leave to small
-//! ones.
+//! A memory budget shared by requests, with a part reserved for small requests.
 
 use std::sync::Arc;
 
@@ -7,14 +6,14 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-/// Up to this a request is a small one: beats, polls and most contents.
+/// Maximum size of a small request, such as a heartbeat, a poll or a typical config.
 const SMALL_BYTES: usize = 64 * 1024;
-/// From here on an answer counts until it is sent.
+/// Minimum size of a response that counts against the budget until it is sent.
 pub(crate) const COUNTED_BYTES: usize = 16 * 1024;
-/// One part in so many is theirs alone.
+/// One eighth of a budget is reserved for small requests.
 const SMALL_PART: usize = 8;
 
-/// See the module.
+/// A limit on the total bytes that requests hold in memory.
 #[derive(Debug)]
 pub(crate) struct Budget {
     small: Arc<Semaphore>,
@@ -22,14 +21,14 @@ pub(crate) struct Budget {
     total: usize,
 }
 
-/// A part of a budget, given back when this is dropped.
+/// A reservation from a [`Budget`], released on drop.
 #[derive(Debug, Default)]
 pub(crate) struct Share {
     small: Option<OwnedSemaphorePermit>,
     large: Option<OwnedSemaphorePermit>,
 }
 
-/// Bytes with their share.
+/// A buffer that owns its reservation.
 struct CountedBytes {
     bytes: Bytes,
     _share: Share,
@@ -42,17 +41,17 @@ impl AsRef<[u8]> for CountedBytes {
 }
 
 impl Share {
-    /// Bytes that keep it for as long as they are in memory.
+    /// Attaches the reservation to `bytes`, so that it is released when the buffer is freed.
     pub(crate) fn kept_by(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(CountedBytes { bytes, _share: self })
     }
 
-    /// Whether nothing was taken.
+    /// Returns whether nothing is reserved.
     pub(crate) const fn is_empty(&self) -> bool {
         self.small.is_none() && self.large.is_none()
     }
 
-    /// Gives back all but so many bytes.
+    /// Shrinks the reservation to `bytes`.
     pub(crate) fn keep(&mut self, bytes: usize) {
         for part in [&mut self.small, &mut self.large].into_iter().flatten() {
             drop(part.split(part.num_permits().saturating_sub(bytes)));
@@ -61,7 +60,7 @@ impl Share {
 }
 
 impl Budget {
-    /// At most `total` bytes at once.
+    /// Creates a budget of `total` bytes.
     pub(crate) fn new(total: usize) -> Self {
         let total = total.min(Semaphore::MAX_PERMITS);
         let small = total / SMALL_PART;
@@ -74,12 +73,12 @@ impl Budget {
         self.total - self.total / SMALL_PART
     }
 
-    /// Bytes in memory now.
+    /// Returns the number of reserved bytes.
     pub(crate) fn used(&self) -> usize {
         self.total - self.small.available_permits() - self.large.available_permits()
     }
 
-    /// Adds so many bytes to a share; false when that is too much.
+    /// Grows a reservation by `bytes`. Returns false if the budget is exhausted.
     pub(crate) fn take(&self, share: &mut Share, bytes: usize) -> bool {
         let held = |part: &Option<OwnedSemaphorePermit>| {
             part.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
@@ -97,8 +96,7 @@ impl Budget {
 }
 
 impl Budget {
-    /// So many bytes as soon as there is room for them, first come, first served; `None` when there is none
-    /// by then.
+    /// Waits in FIFO order to reserve `bytes`. Returns `None` at the deadline.
     pub(crate) async fn wait(&self, bytes: usize, deadline: Instant) -> Option<Share> {
         let mut share = Share::default();
         if self.take(&mut share, bytes) {
@@ -152,7 +150,7 @@ mod tests {
             assert!(budget.take(&mut share, 60_000) && budget.take(&mut share, 5_000));
             small.push(share);
         }
-        // One that grows is small no more.
+        // A reservation that outgrows the small limit needs room in the large part.
         assert!(!budget.take(&mut small[0], 1000));
         drop(large);
         assert!(budget.take(&mut small[0], 1000));

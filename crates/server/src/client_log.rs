@@ -1,9 +1,8 @@
-//! The client log and the persistence trace: two tracing targets whose messages are the lines of
-//! the source article's servers, fields separated by `|`.
+//! The client log and the persistence trace: two tracing targets whose messages use Nacos's
+//! `|`-separated line formats.
 //!
-//! The forms are those up to release 2.4, for they are the ones
-//! that the article and its readers' tools know. A subscriber puts the time in front. Nothing is
-//! formatted unless the target is enabled.
+//! The formats are those of Nacos up to 2.4, which existing log tools parse. The subscriber
+//! prepends the time. Nothing is formatted unless the target is enabled.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -12,23 +11,22 @@ use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use tracing::{Level, enabled, info};
 
-/// Target of the client log (`config-client-request.log`). A constant is no literal, so the
-/// macros below repeat it.
+/// Target of the client log (`config-client-request.log`).
 pub(crate) const CLIENT: &str = "config-client-request";
 /// Target of the persistence trace (`config-trace.log`).
 pub(crate) const TRACE: &str = "config-trace";
 
-/// Whether anybody reads the client log.
+/// Returns whether the client log is enabled.
 pub(crate) fn is_on() -> bool {
     enabled!(target: CLIENT, Level::INFO)
 }
 
-/// Whether anybody reads the persistence trace.
+/// Returns whether the persistence trace is enabled.
 pub(crate) fn is_tracing() -> bool {
     enabled!(target: TRACE, Level::INFO)
 }
 
-/// What all lines of one poll share.
+/// The fields common to all log lines of one poll.
 #[derive(Debug)]
 pub(crate) struct PollLine {
     /// Client address.
@@ -45,28 +43,28 @@ impl PollLine {
         info!(target: CLIENT, "{}|{verb}|{ip}|polling|{keys}|{length}{rest}", took.as_millis());
     }
 
-    /// Answered on arrival with this many changed keys.
+    /// Logs a poll that returned immediately with `changed` changed keys.
     pub(crate) fn instant(&self, took: Duration, changed: usize) {
         self.write(took, "instant", &format_args!("|{changed}"));
     }
 
-    /// Answered on arrival because the client asked not to be held.
+    /// Logs a poll that returned immediately because the client asked not to be held.
     pub(crate) fn no_hang_up(&self, took: Duration) {
         self.write(took, "nohangup", &"|0");
     }
 
-    /// Held to the end.
+    /// Logs a poll that timed out.
     pub(crate) fn timeout(&self, took: Duration) {
         self.write(took, "timeout", &"");
     }
 
-    /// Held for the fixed interval.
+    /// Logs a poll that was held for the fixed interval.
     pub(crate) fn fixed(&self, took: Duration) {
         self.write(took, "fix", &"");
     }
 
-    /// Answered by a change that was queued `since` ago. The namespace is named when the client
-    /// named it.
+    /// Logs a poll that was ended by a change queued `since` ago. The line includes the namespace
+    /// only if the client sent one.
     pub(crate) fn in_advance(&self, since: Duration, key: &GroupKey, is_named: bool) {
         let (data_id, group) = (key.data_id(), key.group());
         if is_named {
@@ -77,18 +75,16 @@ impl PollLine {
     }
 }
 
-/// A request about one configuration.
+/// The log fields of a request for one config.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestLine<'a> {
-    /// How long it took.
     pub(crate) took: Duration,
     /// Client address.
     pub(crate) ip: &'a str,
-    /// Which configuration.
     pub(crate) key: &'a GroupKey,
-    /// The namespace as the client wrote it.
+    /// The namespace as the client sent it.
     pub(crate) tenant: &'a str,
-    /// Header `Client-AppName` as it was sent.
+    /// The `Client-AppName` header.
     pub(crate) app: Option<&'a str>,
 }
 
@@ -104,7 +100,7 @@ impl RequestLine<'_> {
         );
     }
 
-    /// A get; it returns nothing, which the source prints as `null`.
+    /// Logs a read. Nacos's handler has no return value, which it prints as `null`.
     pub(crate) fn get(&self, md5: Option<Md5>) {
         match md5 {
             Some(md5) => self.write("null", "get", &md5),
@@ -112,29 +108,28 @@ impl RequestLine<'_> {
         }
     }
 
-    /// A publish.
+    /// Logs a publish.
     pub(crate) fn publish(&self, returned: bool, md5: Md5) {
         self.write(if returned { "true" } else { "false" }, "publish", &md5);
     }
 
-    /// A remove.
+    /// Logs a deletion.
     pub(crate) fn remove(&self, returned: bool) {
         self.write(if returned { "true" } else { "false" }, "remove", &"null");
     }
 }
 
-/// A write that was acknowledged.
+/// The trace fields of an acknowledged write.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PersistLine<'a> {
-    /// This node.
+    /// This node's address.
     pub(crate) self_ip: &'a str,
-    /// Which configuration.
     pub(crate) key: &'a GroupKey,
-    /// The namespace as the client wrote it.
+    /// The namespace as the client sent it.
     pub(crate) tenant: &'a str,
-    /// Header `Client-AppName` as it was sent.
+    /// The `Client-AppName` header.
     pub(crate) app: Option<&'a str>,
-    /// Wall clock, milliseconds.
+    /// Unix time in milliseconds.
     pub(crate) at_ms: u64,
 }
 
@@ -150,12 +145,12 @@ impl PersistLine<'_> {
         );
     }
 
-    /// A content was published by this node.
+    /// Logs a publish through this node.
     pub(crate) fn published(&self, md5: Md5) {
         self.write(self.self_ip, "pub", &md5);
     }
 
-    /// A configuration was removed; the source names the client here.
+    /// Logs a deletion. Nacos logs the client's address here instead of the node's.
     pub(crate) fn removed(&self, client_ip: &str) {
         self.write(client_ip, "remove", &"null");
     }

@@ -1,5 +1,5 @@
-//! Makes the data directory and proves that this process may write there, so that a wrong owner is
-//! told with the directory that has it. What is in there is the business of `quorate_raft`.
+//! Creates the data directory and checks that it is writable, so that an ownership problem is
+//! reported with the affected path. `quorate_raft` manages the contents.
 
 pub(crate) mod permissions;
 
@@ -13,20 +13,20 @@ use rustix::fs::{Access, access};
 use crate::access::tokens::random_text;
 use crate::config::Config;
 
-/// What a node writes to directly. Others may lie beside it: a fresh disk has a `lost+found`, which
-/// belongs to root.
+/// The entries that must be writable. Others are ignored, such as the root-owned `lost+found` of a
+/// new disk.
 const WRITTEN: [&str; 4] = ["LOCK", "raft", "snapshot", "sled"];
 
-/// The file with the operator's key.
+/// Name of the file that holds the operator key.
 pub(crate) const OPERATOR_KEY: &str = "operator.key";
-/// More than 256 bits.
+/// Length of a generated secret, which gives more than 256 bits of entropy.
 const SECRET_LETTERS: usize = 43;
 
 /// Creates the data directory if necessary, makes everything that this process creates private, and
 /// warns about existing data that other users can access.
 ///
 /// # Errors
-/// What cannot be written, whose it is, and what to do.
+/// A path is not writable. The message names its owner and the fix.
 pub(crate) fn prepare(config: &Config) -> anyhow::Result<()> {
     let name = config.names.of("data_dir");
     permissions::restrict_new_files();
@@ -37,7 +37,7 @@ pub(crate) fn prepare(config: &Config) -> anyhow::Result<()> {
 }
 
 fn check(data_dir: &Path) -> Result<(), String> {
-    // Whoever reads the message need not know where the process was started.
+    // Use an absolute path, because the reader may not know the working directory.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let shown = data_dir.display();
     let me = rustix::process::geteuid().as_raw();
@@ -47,7 +47,7 @@ fn check(data_dir: &Path) -> Result<(), String> {
         let why = refusal(above.unwrap_or(&data_dir), me, &error, &advice);
         return Err(format!("cannot create {shown}: {why}"));
     }
-    // Only what is a node's own may be given away as a whole.
+    // Suggest a recursive chown only if this is already a node's data directory.
     let all = if data_dir.join("node.json").exists() { "-R " } else { "" };
     let advice = format!("change the owner (chown {all}{me} {shown})");
     let written = WRITTEN.iter().map(|name| data_dir.join(name)).filter(|path| path.exists());
@@ -58,7 +58,7 @@ fn check(data_dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Why nothing can be written at a path that is there, and what to do if it is for its owner.
+/// Explains why an existing path is not writable. Includes `advice` if permissions are the cause.
 fn refusal(path: &Path, me: u32, error: &io::Error, advice: &str) -> String {
     let shown = path.display();
     match (error.kind(), fs::metadata(path)) {
@@ -71,10 +71,10 @@ fn refusal(path: &Path, me: u32, error: &io::Error, advice: &str) -> String {
     }
 }
 
-/// A secret of this node in a file that only its user can read.
+/// Generates a secret and writes it to a file with mode 0600.
 ///
 /// # Errors
-/// It cannot be written.
+/// The file cannot be written.
 fn write_secret(path: &Path) -> io::Result<String> {
     let secret = random_text(SECRET_LETTERS).map_err(io::Error::other)?;
     let new = path.with_extension("new");
@@ -86,18 +86,18 @@ fn write_secret(path: &Path) -> io::Result<String> {
     Ok(secret)
 }
 
-/// What makes its reader this node's operator: another one after each start.
+/// Generates and stores the operator key, which changes at every start.
 ///
 /// # Errors
-/// It cannot be written.
+/// The file cannot be written.
 pub(crate) fn operator_key(data_dir: &Path) -> io::Result<String> {
     write_secret(&data_dir.join(OPERATOR_KEY))
 }
 
-/// What a node alone signs tokens with: it has no secret that others share.
+/// Returns the token signing secret of a node without a cluster secret, creating it if necessary.
 ///
 /// # Errors
-/// It cannot be read or written.
+/// The file cannot be read or written.
 pub(crate) fn own_secret(data_dir: &Path) -> io::Result<String> {
     let path = data_dir.join("secret");
     match fs::read_to_string(&path) {
@@ -146,7 +146,7 @@ mod tests {
             data.display(),
         );
         assert_eq!(check(&data), Err(expected));
-        // Whoever runs the tests may write everywhere.
+        // The tests may run as root, so the permission error is simulated.
         let owner = fs::metadata(home.path()).unwrap().uid();
         let denied = io::Error::from(io::ErrorKind::PermissionDenied);
         assert_eq!(

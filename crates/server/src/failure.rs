@@ -1,4 +1,4 @@
-//! What can go wrong past the parameters, and the one table of codes.
+//! Errors of domain operations, with their status codes and client messages.
 
 use std::fmt;
 
@@ -9,24 +9,21 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
 
-/// What a write was about.
+/// The target of a write.
 #[derive(Debug, Clone)]
 pub(crate) enum Subject {
-    /// A configuration, or a release of it.
+    /// A config or one of its gray releases.
     Config(GroupKey),
-    /// A namespace.
     Namespace(NamespaceId),
-    /// A service of naming.
     Service(ServiceKey),
-    /// Switches of naming.
+    /// The naming switches.
     Switches,
-    /// What a namespace or a group may hold.
+    /// The capacity limits of a namespace or group.
     Capacity,
-    /// Several configurations.
+    /// An atomic change with this many parts.
     Changes(usize),
-    /// A lock.
     Lock(Box<str>),
-    /// Who may do what.
+    /// Access control records.
     Access,
 }
 
@@ -45,19 +42,19 @@ impl fmt::Display for Subject {
     }
 }
 
-/// Which capacity is used up.
+/// The capacity limit that a write exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExceededCapacity {
-    /// Configurations of a group.
+    /// Number of configs in a group.
     GroupQuota,
-    /// Configurations of a namespace.
+    /// Number of configs in a namespace.
     NamespaceQuota,
-    /// Bytes of one content.
+    /// Size of one config's content.
     Size,
 }
 
 impl ExceededCapacity {
-    /// Code and text.
+    /// Returns Nacos's error code and message.
     pub(crate) const fn row(self) -> (u32, &'static str) {
         match self {
             Self::GroupQuota => (5032, "group capacity reach quota"),
@@ -67,47 +64,46 @@ impl ExceededCapacity {
     }
 }
 
-/// Why an operation was not done, whatever the dialect.
+/// The reason an operation failed, independent of the protocol.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// Compare-and-set: the stored md5 is another one.
+    /// A compare-and-set precondition failed.
     #[error("the stored MD5 does not match the expected MD5")]
     CasMismatch {
-        /// Of an atomic change: which part refused it, from 1.
+        /// The failing part of an atomic change, starting at 1.
         part: u64,
     },
-    /// The same of a gray release.
+    /// The compare-and-set of a gray release failed.
     #[error("Cas publish gray config fail, server md5 may have changed.")]
     ReleaseCasMismatch,
-    /// It was to be created and is there.
+    /// The resource to create already exists.
     #[error("the resource already exists")]
     Exists {
-        /// As above.
+        /// The failing part of an atomic change, starting at 1.
         part: u64,
     },
-    /// It was to be changed and is not there.
+    /// The resource to change does not exist.
     #[error("the resource does not exist")]
     Absent {
-        /// As above.
+        /// The failing part of an atomic change, starting at 1.
         part: u64,
-        /// Of the command that found it so.
+        /// The revision at which the resource was missing.
         revision: Revision,
     },
-    /// The configuration has as many gray releases as it may.
+    /// The config has the maximum number of gray releases.
     #[error("gray config version is over max count :{MAX_RELEASES}")]
     TooManyReleases,
-    /// The namespace holds configurations, or there are too many namespaces.
+    /// The namespace is not empty, or the limit on namespaces or KV entries is reached.
     #[error("the resource is in use, or the limit for this kind of resource has been reached")]
     InUse,
-    /// The content is not as its namespace demands.
+    /// The content violates its namespace's validation rules.
     #[error("{text}")]
     Invalid {
-        /// Of an atomic change: which part, from 1.
+        /// The failing part of an atomic change, starting at 1.
         part: u64,
-        /// What is wrong.
         text: String,
     },
-    /// There is no room for it, or it is larger than it may be.
+    /// The write exceeds a quota or the content size limit.
     #[error(
         "Configuration {} exceeded [group={}, namespaceId={}].",
         if *.what == ExceededCapacity::Size { "content size limit" } else { "limit" },
@@ -115,58 +111,57 @@ pub(crate) enum Failure {
         .key.namespace()
     )]
     OverCapacity {
-        /// What is used up.
         what: ExceededCapacity,
-        /// Of an atomic change: which part, from 1.
+        /// The failing part of an atomic change, starting at 1.
         part: u64,
-        /// Of which configuration.
         key: GroupKey,
     },
-    /// Some member of the cluster cannot apply this yet.
+    /// A cluster member is too old to apply the command.
     #[error("this operation requires feature level {wanted}, but the cluster is at level {has}")]
     FeatureLevel {
-        /// Level of the command.
+        /// The level that the command requires.
         wanted: u32,
-        /// Level of the cluster.
+        /// The cluster's level.
         has: u32,
     },
-    /// A descriptive field is over its limit.
+    /// A metadata field exceeds its limit.
     #[error("{0}")]
     FieldTooLong(String),
-    /// A field without a limit of its own is longer than the reference's store takes.
+    /// A field without an explicit limit exceeds the width of Nacos's database column.
     #[error("a field exceeds its maximum length")]
     FieldDoesNotFit,
-    /// Apply refused a repeat that it no longer remembers: the first may have been written.
+    /// A retry arrived after its deduplication record was evicted. The first attempt may have been
+    /// applied.
     #[error("outcome unknown: a retried write of {subject} is too old to be deduplicated")]
     Superseded {
-        /// What was to be written.
+        /// The target of the write.
         subject: Subject,
     },
-    /// The write did not end with a reply.
+    /// The proposal failed, or its outcome is unknown.
     #[error("cannot complete the write of {subject}")]
     Propose {
-        /// What was to be written.
+        /// The target of the write.
         subject: Subject,
-        /// Why.
+        /// The error from Raft.
         #[source]
         cause: ProposeError,
     },
-    /// A history record is damaged on this node's disk.
+    /// A history entry is corrupt on this node's disk.
     #[error("cannot read the history on this node; try another node")]
     History,
     /// "cannot complete the read"
     #[error("read")]
     Read(#[source] ReadError),
-    /// The bodies of all requests together are as large as this node holds.
+    /// The memory budget for request bodies is exhausted.
     #[error("too many request bytes in flight")]
     BodiesInFlight,
-    /// The same of answers that their clients have not taken yet.
+    /// The memory budget for unsent responses is exhausted.
     #[error("too many response bytes in flight")]
     AnswersInFlight,
 }
 
 impl Failure {
-    /// The HTTP status.
+    /// Returns the HTTP status.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::CasMismatch { .. }
@@ -191,7 +186,7 @@ impl Failure {
         }
     }
 
-    /// Of an atomic change: which part refused it, from 1; else 0.
+    /// Returns the failing part of an atomic change, starting at 1, or 0 if there is none.
     pub(crate) const fn part(&self) -> u64 {
         match self {
             Self::CasMismatch { part }
@@ -214,7 +209,7 @@ impl Failure {
         }
     }
 
-    /// The text for the client; `None` where the reference answers `false` alone.
+    /// Returns the message for the client, or `None` where Nacos responds only with `false`.
     pub(crate) fn text(&self) -> Option<String> {
         let text = match self {
             Self::CasMismatch { .. }

@@ -1,4 +1,4 @@
-//! How a new cluster begins to judge its callers, and its first administrator.
+//! Bootstraps access control in a new cluster: the auth mode and the first administrator.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::config::file;
 use crate::operations::access::{self, Edit, EditError};
 use crate::operations::judging;
 
-/// How long one try may take.
+/// Timeout of one attempt.
 const LIMIT: Duration = Duration::from_secs(5);
-/// How to make one by hand.
+/// Advice on creating an administrator manually.
 const ADVICE: &str = "run `quorate user add nacos --admin` on this host";
-/// Before the next try.
+/// Delay between attempts.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What was set for a new cluster.
+/// The access control settings for a new cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct FoundingSettings {
     pub(crate) mode: Option<Mode>,
@@ -100,8 +100,8 @@ async fn bootstrap(app: &App, first: FoundingSettings) {
     }
 }
 
-/// The administrator comes before the mode: until that is chosen clients are told to come back, and some of
-/// them would take a refused login for an answer that stays.
+/// Creates the administrator and then sets the mode. The order matters: clients retry while the
+/// mode is unset, but some treat a rejected login as permanent.
 async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
     let node = &app.node;
     let mut is_made = false;
@@ -117,7 +117,7 @@ async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
         {
             match make_first(app, path).await {
                 Err(EditError::Busy | EditError::Failed(_)) => {}
-                // What is wrong is told later.
+                // `bootstrap` tries again and reports the error.
                 Ok(_) | Err(EditError::Refused(_)) => is_made = true,
             }
         }
@@ -137,12 +137,12 @@ async fn choose(app: &App, mode: Mode, password_file: Option<&Path>) {
     }
 }
 
-/// What the settings say is done by the node itself.
+/// Returns the audit actor for changes that the settings cause.
 fn actor() -> Actor {
     Actor { client: "the settings".to_owned(), ..Actor::default() }
 }
 
-/// Whether this node has made it, and not another one.
+/// Creates the first administrator. Returns false if one already exists.
 async fn make_first(app: &App, path: &Path) -> Result<bool, EditError> {
     let refused = |why: String| EditError::Refused(format!("{}: {why}", path.display()));
     let password = file::password(path).map_err(EditError::Refused)?;

@@ -1,4 +1,4 @@
-//! The places where a node listens, and what to do where one cannot be had.
+//! Binds the node's listen addresses and explains bind errors.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,19 +11,19 @@ use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use crate::config::endpoint::Endpoint;
 use crate::config::{Config, SettingNames};
 
-/// Connections that may wait to be accepted: a fleet that reconnects at once.
+/// Accept queue length, sized for many clients that reconnect at once.
 const BACKLOG: u32 = 4096;
-/// Longest that a start waits to learn who the members are.
+/// Maximum time that startup waits for the member list.
 const MEMBERS_LIMIT: Duration = Duration::from_secs(3);
 
-/// Both sockets of DNS, at the same port.
+/// The UDP and TCP sockets for DNS, which share a port.
 #[derive(Debug)]
 pub(crate) struct DnsSockets {
     pub(crate) udp: UdpSocket,
     pub(crate) tcp: TcpListener,
 }
 
-/// Where a node is spoken to.
+/// The node's listening sockets.
 pub(crate) struct Listeners {
     pub(crate) http: TcpListener,
     pub(crate) grpc: TcpListener,
@@ -32,10 +32,10 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// Binds all of them.
+    /// Binds all listen addresses.
     ///
     /// # Errors
-    /// For each that cannot be had: which setting wants it, and what to do.
+    /// Lists each address that failed, with its setting and the fix.
     pub(crate) async fn bind(config: &Config) -> anyhow::Result<Self> {
         let http = listen(&config.http_listen).await;
         let grpc = listen(&config.grpc_listen).await;
@@ -62,16 +62,16 @@ impl Listeners {
     }
 }
 
-/// A node whose peer port stayed on this machine by itself must be alone: it may have been started
-/// without the secret that it had.
+/// Checks that a node whose peer port defaulted to loopback has no members on other hosts. That
+/// happens when a cluster member is started without its cluster secret.
 ///
 /// # Errors
-/// Who cannot reach it, and what to do.
+/// Names the members that cannot reach this node, and the fix.
 pub(crate) async fn check_reachable(config: &Config, node: &Node) -> anyhow::Result<()> {
     if !config.is_alone {
         return Ok(());
     }
-    // It has them at once, unless its disk holds it up: then that is the trouble to be told.
+    // The list is available at once unless the disk stalls, which is reported separately.
     let members = tokio::time::timeout(MEMBERS_LIMIT, node.first_members()).await;
     let beyond = beyond(&members.unwrap_or_default(), node.id());
     anyhow::ensure!(
@@ -83,7 +83,7 @@ pub(crate) async fn check_reachable(config: &Config, node: &Node) -> anyhow::Res
     Ok(())
 }
 
-/// The other members that are not on this machine.
+/// Returns the comma-separated peer addresses of the members on other hosts.
 fn beyond(members: &[(NodeId, Member)], me: NodeId) -> String {
     let is_beyond = |peer: &str| Endpoint::parse(peer).is_ok_and(|peer| !peer.is_loopback());
     let others = members.iter().filter(|(id, member)| *id != me && is_beyond(&member.peer));
@@ -91,7 +91,7 @@ fn beyond(members: &[(NodeId, Member)], me: NodeId) -> String {
     others.join(", ")
 }
 
-/// Why a place cannot be listened on, told at the setting that wants it.
+/// Formats a bind error with the setting that specifies the address.
 fn refusal(names: &SettingNames, key: &str, place: &Endpoint, error: &io::Error) -> String {
     let step = match key {
         "grpc_listen" => " + 1000",
@@ -132,8 +132,7 @@ async fn listen(endpoint: &Endpoint) -> io::Result<TcpListener> {
     Err(refused)
 }
 
-/// Binds UDP and TCP at one port. Where the port is left to the system, one is looked for that is free
-/// for both.
+/// Binds UDP and TCP to the same port. For port 0, retries to find one that is free for both.
 async fn listen_dns(endpoint: &Endpoint) -> io::Result<DnsSockets> {
     let tries = if endpoint.port() == 0 { 16 } else { 1 };
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -168,7 +167,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_in_use_is_told_at_each_setting_that_wants_it() {
-        // Away from 127.0.0.1, from where others' connections leave by any port.
+        // Avoid 127.0.0.1, where the outgoing connections of other tests can take any port.
         let probe = std::net::TcpListener::bind("127.2.3.4:0").unwrap();
         let http = probe.local_addr().unwrap();
         drop(probe);

@@ -1,5 +1,4 @@
-//! How much of its machine is in use, as Linux tells it (proc(5)); -1 where nobody does, as in the
-//! reference.
+//! Host load, memory and CPU usage from Linux's proc(5). Unavailable values are -1, as in Nacos.
 
 use std::fs::read_to_string;
 
@@ -7,18 +6,18 @@ use parking_lot::Mutex;
 
 const UNKNOWN: f64 = -1.0;
 
-/// What a member of an older build says of what it does not look at.
+/// Returns the value for a metric that an older peer does not report.
 pub(crate) const fn unknown() -> f64 {
     UNKNOWN
 }
 
-/// Processes that run or want to, on average over a minute.
+/// Returns the one-minute load average.
 pub(crate) fn load() -> f64 {
     let text = read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(UNKNOWN)
 }
 
-/// Share of the memory that is not available, 0 to 1.
+/// Returns the fraction of memory in use, from 0 to 1.
 pub(crate) fn memory() -> f64 {
     memory_in(&read_to_string("/proc/meminfo").unwrap_or_default()).unwrap_or(UNKNOWN)
 }
@@ -31,12 +30,11 @@ fn memory_in(text: &str) -> Option<f64> {
     Some(1.0 - kilobytes("MemAvailable:")? / kilobytes("MemTotal:")?)
 }
 
-/// Share of the time in which the processors had something to do, 0 to 1, between the last two
-/// looks.
+/// CPU utilization between the last two samples, from 0 to 1.
 #[derive(Debug)]
 pub(crate) struct Cpu(Mutex<(Ticks, f64)>);
 
-/// Since the machine's start.
+/// CPU time since boot.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct Ticks {
     all: f64,
@@ -50,7 +48,7 @@ impl Default for Cpu {
 }
 
 impl Cpu {
-    /// To be called about once a second.
+    /// Takes a sample. Call it about once a second.
     pub(crate) fn look(&self) {
         let Some(now) = ticks_in(&read_to_string("/proc/stat").unwrap_or_default()) else { return };
         let mut held = self.0.lock();
@@ -68,7 +66,7 @@ impl Cpu {
 fn ticks_in(text: &str) -> Option<Ticks> {
     let line = text.lines().next()?.strip_prefix("cpu ")?;
     let ticks: Vec<f64> = line.split_whitespace().map_while(|it| it.parse().ok()).collect();
-    // Idle, and idle while a disk is waited for. The guests' time, at the end, is in the user's.
+    // Idle time is `idle` plus `iowait`. The trailing guest fields are already included in `user`.
     let idle = ticks.get(3)? + ticks.get(4)?;
     Some(Ticks { all: ticks.iter().take(8).sum(), idle })
 }

@@ -1,4 +1,4 @@
-//! What the edge counts. The raft crate registers its own in the same registry.
+//! The server's Prometheus metrics. The raft crate adds its own to the same registry.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -14,24 +14,21 @@ use quorate_core::naming::registry::ServiceCounts;
 
 pub(crate) type Level = Gauge<u64, AtomicU64>;
 
-/// What a request asked for.
+/// The `operation` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(crate) enum Operation {
-    /// Publish a configuration.
     Publish,
-    /// Get a configuration.
     Get,
-    /// Remove a configuration.
     Remove,
     /// A long or short poll.
     Listen,
-    /// Anything of services.
+    /// Any service discovery request.
     Naming,
-    /// Probes, metrics, cluster, unknown paths.
+    /// Probes, metrics, cluster administration and unknown paths.
     Other,
 }
 
-/// How it ended.
+/// The `answer` label of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 enum RequestOutcome {
     Done,
@@ -47,22 +44,22 @@ struct AnswerLabels {
     answer: RequestOutcome,
 }
 
-/// How a poll ended.
+/// The `answer` label of a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(crate) enum PollAnswer {
-    /// On arrival, with changed keys.
+    /// Returned immediately with changed keys.
     Instant,
-    /// On arrival, without.
+    /// Returned immediately without changes.
     NoHangup,
-    /// By a change while it was held.
+    /// A key changed while the poll was held.
     InAdvance,
-    /// At its time-out.
+    /// The poll timed out.
     Timeout,
-    /// After the fixed interval.
+    /// The fixed polling interval ended.
     Fixed,
-    /// By the end of the server.
+    /// The server is shutting down.
     Closed,
-    /// Not held: as many are held as may be.
+    /// Rejected at the limit of held polls.
     Refused,
     /// A short poll.
     Short,
@@ -73,7 +70,7 @@ struct PollLabels {
     answer: PollAnswer,
 }
 
-/// The counters of one operation, looked up once.
+/// The counters of one operation, resolved in advance to avoid label lookups.
 #[derive(Debug)]
 struct OutcomeCounters {
     done: Counter,
@@ -95,60 +92,59 @@ pub(crate) struct Metrics {
     other: OutcomeCounters,
     polls: Family<PollLabels, Counter>,
     in_advance: Counter,
-    /// Connections that are open.
+    /// Open HTTP connections.
     pub(crate) connections: Level,
-    /// Connections that were closed at once, for there were too many.
+    /// HTTP connections rejected at the connection limit.
     pub(crate) connections_refused: Counter,
-    /// Requests of callers who had made as many as they may in a second.
+    /// Requests rejected by a rate limit.
     pub(crate) over_rate: Counter,
-    /// Issuers of tokens that were asked for their keys in vain.
+    /// Failed fetches of OIDC signing keys.
     pub(crate) issuer_failures: Counter,
-    /// Passwords that were checked: each takes a processor.
+    /// Password hash verifications.
     pub(crate) password_checks: Counter,
-    /// Clients' connections with TLS.
+    /// Client connections that used TLS.
     pub(crate) tls_connections: Counter,
-    /// Those without, from other machines, where there is a certificate.
+    /// Plaintext connections from other hosts while a certificate is configured.
     pub(crate) plain_connections: Counter,
-    /// Pushes to gRPC clients that were handed to their connections.
+    /// Pushes sent to gRPC clients.
     pub(crate) pushes_sent: Counter,
-    /// Those that were acknowledged.
+    /// Pushes acknowledged by gRPC clients.
     pub(crate) pushes_acknowledged: Counter,
-    /// Those that were refused, or not acknowledged in time.
+    /// Pushes rejected by gRPC clients or not acknowledged in time.
     pub(crate) pushes_lost: Counter,
-    /// gRPC connections that were closed for their silence.
+    /// gRPC connections closed because the client stopped responding.
     pub(crate) connections_given_up: Counter,
-    /// gRPC connections that were closed at once, for there were too many.
+    /// gRPC connections rejected at a connection limit.
     pub(crate) grpc_refused: Counter,
     grpc_connections: Level,
     grpc_watches: Level,
     grpc_waiting: Level,
-    /// Requests that ended in a panic, and their connections with them.
+    /// Requests that panicked, which also closes their connections.
     pub(crate) panics: Counter,
     held_polls: Level,
     poll_keys: Level,
     body_bytes: Level,
     naming: NamingLevels,
     pub(crate) udp: UdpCounters,
-    /// Questions over DNS that were answered.
+    /// DNS responses sent.
     pub(crate) dns_answers: Counter,
-    /// Whether rights count.
+    /// 1 if access control is enforced.
     pub(crate) auth: Level,
-    /// Events that are not in the audit log.
+    /// Dropped audit events.
     pub(crate) audit_lost: Counter,
 }
 
-/// Datagrams to clients of 1.x that have lists of instances.
+/// Counters for UDP pushes of instance lists to 1.x clients.
 #[derive(Debug, Default)]
 pub(crate) struct UdpCounters {
-    /// Sent, repetitions included.
+    /// Includes retries.
     pub(crate) sent: Counter,
-    /// Acknowledged.
     pub(crate) acknowledged: Counter,
-    /// Given up after two without an acknowledgement.
+    /// Pushes abandoned after two unacknowledged attempts.
     pub(crate) lost: Counter,
 }
 
-/// What there is of services, counted each second.
+/// Service discovery gauges, sampled every second.
 #[derive(Debug, Default)]
 struct NamingLevels {
     services: Level,
@@ -160,7 +156,7 @@ struct NamingLevels {
 }
 
 impl Metrics {
-    /// Registers everything under the prefix `quorate_`; `registry` has no prefix itself.
+    /// Registers all metrics with the prefix `quorate_`. `registry` must not have a prefix.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let registry = registry.sub_registry_with_prefix("quorate");
         let answers = Family::<AnswerLabels, Counter>::default();
@@ -330,13 +326,13 @@ impl Metrics {
         );
     }
 
-    /// Connections of clients, those of gRPC as they were counted last.
+    /// Returns the number of client connections. The gRPC part is from the last sample.
     pub(crate) fn open_connections(&self) -> usize {
         let open = self.connections.get().saturating_add(self.grpc_connections.get());
         usize::try_from(open).unwrap_or(usize::MAX)
     }
 
-    /// Sets what is counted now and then.
+    /// Updates the sampled gRPC gauges.
     pub(crate) fn sample_grpc(&self, connections: usize, watches: usize, waiting: usize) {
         let set = |level: &Level, value: usize| {
             level.set(u64::try_from(value).unwrap_or(u64::MAX));
@@ -346,7 +342,7 @@ impl Metrics {
         set(&self.grpc_waiting, waiting);
     }
 
-    /// Sets what is counted of services.
+    /// Updates the sampled service discovery gauges.
     pub(crate) fn sample_naming(
         &self,
         counts: &ServiceCounts,
@@ -365,7 +361,7 @@ impl Metrics {
         set(&self.naming.subscribers, subscribers);
     }
 
-    /// Counts an answer.
+    /// Counts a response.
     pub(crate) fn answered(&self, operation: Operation, status: StatusCode) {
         let answers = match operation {
             Operation::Publish => &self.publish,
@@ -385,22 +381,22 @@ impl Metrics {
         counter.inc();
     }
 
-    /// Notes how long a publish took.
+    /// Records the latency of a publish.
     pub(crate) fn published(&self, took: Duration) {
         self.publish_seconds.observe(took.as_secs_f64());
     }
 
-    /// Counts the end of a poll.
+    /// Counts a completed poll.
     pub(crate) fn polled(&self, answer: PollAnswer) {
         if answer == PollAnswer::InAdvance {
-            // The one that comes in thousands at a time: no look-up.
+            // One change can end thousands of polls, so skip the label lookup.
             self.in_advance.inc();
         } else {
             self.polls.get_or_create(&PollLabels { answer }).inc();
         }
     }
 
-    /// Sets what is read when somebody asks.
+    /// Updates the gauges that are sampled at each scrape.
     pub(crate) fn sample(&self, held_polls: usize, poll_keys: usize, body_bytes: usize) {
         let set = |level: &Level, value: usize| {
             level.set(u64::try_from(value).unwrap_or(u64::MAX));

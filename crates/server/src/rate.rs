@@ -1,4 +1,4 @@
-//! How many requests one caller may make in a second, at this node.
+//! Per-node request rate limits for users and client addresses.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -11,25 +11,25 @@ use tokio::time::Instant;
 use crate::access::Caller;
 use crate::sockets::network;
 
-/// What those are told who have made as many as they may.
+/// The error message for a rate-limited request.
 pub(crate) const OVER_RATE: &str =
     "rate limit exceeded: too many requests per second, try again later";
 
-/// Different callers that are counted in one second: more requests than that are not answered in it.
+/// Maximum number of callers tracked in one second. A node serves fewer requests than that.
 const CALLERS: usize = 100_000;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Window {
     begun: Instant,
-    /// By a keyed hash, so that nobody chooses whom to be counted with.
+    /// Counts by keyed hash, so that a caller cannot choose to collide with another.
     counts: HashMap<u64, usize>,
 }
 
-/// See the module.
+/// A rate limiter with a fixed one-second window.
 #[derive(Debug)]
 pub(crate) struct Rate {
-    /// `None`: any number.
+    /// Maximum requests per caller and second. `None` is unlimited.
     most: Option<usize>,
     hasher: RandomState,
     window: Mutex<Window>,
@@ -41,7 +41,7 @@ impl Rate {
         Self { most, hasher: RandomState::new(), window: Mutex::new(window) }
     }
 
-    /// Counts a request; false when it is one too many.
+    /// Counts a request. Returns false if it exceeds the limit.
     pub(crate) fn admits(&self, caller: &(impl Hash + ?Sized)) -> bool {
         let Some(most) = self.most else { return true };
         let caller = self.hasher.hash_one(caller);
@@ -59,7 +59,7 @@ impl Rate {
     }
 }
 
-/// Those of users and of addresses.
+/// The per-user and per-address rate limiters.
 #[derive(Debug)]
 pub(crate) struct Rates {
     users: Rate,
@@ -71,13 +71,13 @@ impl Rates {
         Self { users: Rate::new(per_user), addresses: Rate::new(per_address) }
     }
 
-    /// Counts a request of who has proven to be a user; false when it is one too many.
+    /// Counts an authenticated user's request. Returns false if it exceeds the limit.
     #[inline]
     pub(crate) fn admits_user(&self, caller: &Caller) -> bool {
         caller.user().is_none_or(|user| self.users.admits(user))
     }
 
-    /// Counts a request of an address; false when it is one too many.
+    /// Counts a request from an address. Returns false if it exceeds the limit.
     pub(crate) fn admits_address(&self, address: IpAddr) -> bool {
         self.addresses.admits(&network(address))
     }

@@ -1,4 +1,4 @@
-//! Tells systemd, or who else has started this process and asks for it, when the node serves and when it stops.
+//! Readiness and shutdown notifications for systemd or any other `sd_notify` supervisor.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use tokio::time::sleep;
 
 use crate::app::App;
 
-/// Between two looks: readiness has several causes, and no event of its own.
+/// Polling interval. Readiness depends on several conditions and has no event of its own.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Ends when it was told that the node is ready. Without somebody who asks nothing is sent.
+/// Waits until the node is ready, and reports that. Sends nothing if `NOTIFY_SOCKET` is unset.
 pub(crate) async fn tell(app: App) {
     say(&[NotifyState::Status("waiting for the cluster")]);
     while !app.is_ready() {

@@ -1,4 +1,5 @@
-//! Builds the parts in order, waits for the end, stops them in reverse.
+//! The node's lifecycle: starts the components in order, waits for shutdown, and stops them in
+//! reverse.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -37,11 +38,11 @@ use crate::operations::{audit, lock, logins, news, upkeep};
 use crate::tls::expiry::Expiry;
 use crate::{clock, data_dir, dns, founding, grpc, http, readiness, sockets};
 
-/// A stop that is not over by then ends the process all the same.
+/// Timeout for a graceful shutdown, after which the process exits anyway.
 const STOP_LIMIT: Duration = Duration::from_secs(9);
-/// How long nothing of a request's body may come.
+/// Maximum pause while a request body is received.
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
-/// Keys that all held polls may name: at 64 bytes each, 256 MiB.
+/// Maximum number of keys in all held polls. At 64 bytes each, they take 256 MiB.
 const MAX_WATCHED_KEYS: usize = 4 << 20;
 
 impl Listeners {
@@ -57,12 +58,12 @@ impl Listeners {
     }
 }
 
-/// How a node ends that did not fail.
+/// The reason a node stopped without an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeEnd {
-    /// It was told to.
+    /// It received a shutdown signal.
     Told,
-    /// Its process is to start again on the same data directory, as an operator has decided.
+    /// An operator's command requires the process to restart with the same data directory.
     Anew,
 }
 
@@ -73,15 +74,15 @@ struct Ports {
     peer: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     dns: Option<u16>,
-    /// Where a probe on this machine finds the HTTP listener.
+    /// The address at which a local probe reaches the HTTP listener.
     #[serde(rename = "httpAddress")]
     http_address: String,
 }
 
-/// Runs a node until it is told to stop or fails.
+/// Runs a node until it is stopped or fails.
 ///
 /// # Errors
-/// What kept it from starting, or why it cannot go on.
+/// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     let room = sockets::room(sockets::raise_file_limit(), segments(&config.raft));
     let connections = room.for_clients();
@@ -174,7 +175,7 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     if stopped.await.is_err() {
         tracing::warn!("graceful shutdown timed out; exiting");
     }
-    // A signal that came meanwhile counts.
+    // A signal received during shutdown cancels the restart.
     if end == Ok(NodeEnd::Anew) && stopping.told().now_or_never().is_some() {
         readiness::tell_of_end();
         end = Ok(NodeEnd::Told);
@@ -182,13 +183,13 @@ pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
 }
 
-/// Reverse order: leadership first, while everything still serves; then the edge; then the node.
+/// Transfers leadership while the node still serves, then stops the listeners, then the Raft node.
 async fn stop_all(app: &App, stop: &CancellationToken, tasks: &TaskTracker, hand_over: bool) {
     let node = &app.node;
     if hand_over {
         node.hand_over().await;
     }
-    // Before connections end.
+    // This must precede closing the connections, which would deregister their instances.
     app.naming.stop().await;
     node.polls().close();
     stop.cancel();
@@ -198,7 +199,7 @@ async fn stop_all(app: &App, stop: &CancellationToken, tasks: &TaskTracker, hand
     node.stop().await;
 }
 
-/// Renews certificates whose files change, and tells of those that end soon.
+/// Spawns the tasks that reload changed certificates and warn about expiring ones.
 fn follow_certificates(
     config: &Config,
     expiry: &Arc<Expiry>,
@@ -219,7 +220,7 @@ fn follow_certificates(
     tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(expiry).tell()));
 }
 
-/// For the audit log.
+/// Returns the audit event for the node's start.
 fn started() -> AuditEvent {
     let (action, resource) = ("start".to_owned(), env!("CARGO_PKG_VERSION").to_owned());
     AuditEvent { action, resource, ..AuditEvent::default() }
@@ -257,7 +258,8 @@ fn node_config(
     })
 }
 
-/// How an operator on this machine begins a command to this node: as it was started itself.
+/// Returns the `quorate cluster` command prefix that reaches this node from its host. It uses the
+/// executable's full path if the node was started by path.
 fn command(http: &str) -> String {
     let name = std::env::args_os().next().unwrap_or_default();
     let is_path = name.to_string_lossy().contains('/');
@@ -279,10 +281,10 @@ fn member(config: &Config, ports: &Ports) -> Member {
     }
 }
 
-/// Files of the log when it is longest.
+/// Returns the maximum number of Raft log segments.
 fn segments(raft: &RaftSettings) -> u64 {
     let bytes = raft.snapshot_every_bytes.saturating_add(raft.log_keep_bytes);
-    // One that is written, one that is made ahead, and one that is being deleted.
+    // Add the active segment, a preallocated one, and one that is being deleted.
     (bytes / raft.segment_bytes.max(1)).saturating_add(3)
 }
 
@@ -328,7 +330,7 @@ fn naming_settings(config: &Config, ports: &Ports) -> naming::NamingSettings {
     }
 }
 
-/// Does what has to be done now and then for users to be who they are.
+/// Runs the background tasks for authentication: key fetches, revalidation and maintenance.
 async fn tend_access(app: App) {
     tokio::join!(
         app.access.ask_issuers(),
@@ -346,7 +348,7 @@ fn grpc_limits(config: &Config, connections: usize) -> grpc::ConnectionLimits {
     }
 }
 
-/// An unspecified address is reached through loopback.
+/// Replaces an unspecified address with loopback.
 fn probed(mut http: SocketAddr) -> SocketAddr {
     match http.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => http.set_ip(Ipv4Addr::LOCALHOST.into()),
@@ -367,14 +369,14 @@ fn warn_of_mistyped() {
     }
 }
 
-/// What the nodes share, as calls carry it: the newest first.
+/// Returns the cluster secrets in their header form, with the primary secret first.
 fn secret_texts(config: &Config) -> Vec<String> {
     let secrets = config.cluster_secret.iter().chain(&config.other_cluster_secret);
     secrets.map(ClusterSecret::header_text).collect()
 }
 
-/// What nodes do not agree upon. Where a secret cannot be written this run has one of its own: those who
-/// logged in do so again after it.
+/// Builds the node-local auth settings. If a key cannot be stored, a temporary one is used, and
+/// users must log in again after a restart.
 async fn access_settings(
     config: &Config,
     node: &Node,
@@ -423,7 +425,7 @@ async fn access_settings(
     }
 }
 
-/// Tells tests and probes where the node listens. It serves without that, too.
+/// Writes `ports.json` for probes and tests. A failure is not fatal.
 fn write_ports(data_dir: &Path, ports: &Ports) {
     let path = data_dir.join("ports.json");
     let written =
@@ -434,7 +436,7 @@ fn write_ports(data_dir: &Path, ports: &Ports) {
     }
 }
 
-/// SIGTERM or SIGINT.
+/// The SIGTERM and SIGINT handlers.
 struct Stopping {
     term: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,

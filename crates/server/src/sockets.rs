@@ -1,17 +1,16 @@
-//! The limit of open files, and how many of them connections may have.
+//! The open file limit, and the connection limit derived from it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use quorate_raft::room::Room;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Files that are no connections of others: log, store, snapshots, listeners, and what this node
-/// connects to itself.
+/// File descriptors reserved for the log, the store, snapshots, listeners and outgoing connections.
 const OWN_FILES: u64 = 384;
-/// Connections that clients leave to the other nodes.
+/// Connections reserved for peers.
 const FOR_PEERS: usize = 128;
 
-/// Raises the soft limit of open files to the hard one and returns it.
+/// Raises the soft open file limit to the hard limit, and returns the resulting limit.
 pub(crate) fn raise_file_limit() -> u64 {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -20,10 +19,10 @@ pub(crate) fn raise_file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Room for connections under a limit of open files, beside a log of so many segments.
+/// Creates the connection limiter for an open file limit and a number of log segments.
 pub(crate) fn room(files: u64, segments: u64) -> Room {
     let own = OWN_FILES.saturating_add(segments);
-    // Under a low limit each gets a half.
+    // If the limit is low, connections get half of it.
     let places = files.saturating_sub(own).max(files / 2);
     if places > files.saturating_sub(own) {
         tracing::warn!(
@@ -37,13 +36,14 @@ pub(crate) fn room(files: u64, segments: u64) -> Room {
     Room::new(places, FOR_PEERS.min(places / 2))
 }
 
-/// The two that programs on a machine have. The rest of 127/8 is what service meshes hand on others'
-/// requests from (127.0.0.6).
+/// Returns whether an address is 127.0.0.1 or ::1. The rest of 127/8 is excluded because service
+/// meshes forward remote requests from it (127.0.0.6).
 pub(crate) fn is_this_machine(ip: IpAddr) -> bool {
     matches!(ip.to_canonical(), IpAddr::V4(Ipv4Addr::LOCALHOST) | IpAddr::V6(Ipv6Addr::LOCALHOST))
 }
 
-/// Those who are one by their address: who has one of IPv6 has 2^64 of them.
+/// Returns the address that limits apply to: the /64 prefix for IPv6, since one host controls all
+/// of it.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

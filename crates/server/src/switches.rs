@@ -1,7 +1,7 @@
-//! Switches that operators change while the node runs: lines of a configuration.
+//! Long polling switches, which operators change at runtime by publishing a config.
 //!
-//! Known difference: the reference takes the configuration of this data id in any group and
-//! namespace, this node only the one of the public namespace and the default group.
+//! Nacos reads this data ID from any group and namespace. Quorate reads it only from the default
+//! group of the public namespace.
 
 use std::time::Duration;
 
@@ -13,26 +13,26 @@ use quorate_core::time::Revision;
 const DATA_ID: &str = "com.alibaba.nacos.meta.switch";
 const GROUP: &str = "DEFAULT_GROUP";
 
-/// How long polls are held.
+/// The timing of long polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Values {
-    /// `fixedDelayTime`: a poll is answered this much before the client's own time-out.
+    /// `fixedDelayTime`: how long before the client's timeout a poll returns.
     pub(crate) lead: Duration,
-    /// `MIN_LONG_POOLING_TIMEOUT`: the shortest hold.
+    /// `MIN_LONG_POOLING_TIMEOUT`: the minimum hold time.
     pub(crate) least_hold: Duration,
-    /// `isFixedPolling` with `fixedPollingInertval` (the spelling is the reference's): when set,
-    /// polls are compared once, after this long.
+    /// `isFixedPolling` with `fixedPollingInertval` (Nacos's spelling). If set, a poll is compared
+    /// only once, after this interval.
     pub(crate) fixed: Option<Duration>,
 }
 
 #[derive(Debug)]
 struct LastSwitches {
-    /// Of the configuration that was read; `None` when there was none.
+    /// Modification revision of the config, or `None` if it did not exist.
     at: Option<Revision>,
     values: Values,
 }
 
-/// The switches as last read.
+/// Cache of the parsed switches.
 #[derive(Debug)]
 pub(crate) struct SwitchCache {
     key: GroupKey,
@@ -41,7 +41,7 @@ pub(crate) struct SwitchCache {
 }
 
 impl SwitchCache {
-    /// Without a configuration the hold is at least `least_hold`.
+    /// Creates a cache. `least_hold` is the default minimum hold time.
     pub(crate) fn new(least_hold: Duration) -> Self {
         let group = Group::parse(GROUP).expect("GROUP is a valid group name");
         let data_id = DataId::parse(DATA_ID).expect("DATA_ID is a valid data ID");
@@ -53,7 +53,7 @@ impl SwitchCache {
         }
     }
 
-    /// The values of this moment: read again only when the configuration was written since.
+    /// Returns the current values. The config is parsed again only after it changes.
     pub(crate) fn values(&self, store: &Store) -> Values {
         let datum = store.config(&self.key).0;
         let at = datum.as_ref().map(|datum| datum.modify_revision());
@@ -88,7 +88,7 @@ impl SwitchCache {
     }
 }
 
-/// `key=value`; `None` for a line with less or more parts. Empty parts at the end do not count.
+/// Splits `key=value`. Returns `None` unless there are exactly two parts, ignoring trailing `=`.
 fn two_parts(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.trim_end_matches('=').split_once('=')?;
     (!value.contains('=')).then(|| (key.trim(), value.trim()))

@@ -1,5 +1,4 @@
-//! Where log lines go, in what form, and which: while the process runs, operators make its modules
-//! more or less talkative.
+//! Log output, format and filtering, including log level changes at runtime.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -12,10 +11,11 @@ use crate::client_log;
 use crate::config::settings::default_of;
 use crate::config::{Config, LogFormat, is_mistyped_level};
 
-/// The client log and the persistence trace have lines for each request: a level that is meant for
-/// everything is not meant for them.
+/// Targets that are disabled unless the filter names them. The client log and the persistence trace
+/// write a line per request, so a global level does not enable them.
 ///
-/// Some modules of openraft call it an error when a node stops, or when there is no leader: whoever asked is told.
+/// The openraft modules log errors when a node stops or has no leader, which the caller already
+/// reports.
 const OFF_UNLESS_NAMED: [&str; 5] = [
     client_log::CLIENT,
     client_log::TRACE,
@@ -24,23 +24,23 @@ const OFF_UNLESS_NAMED: [&str; 5] = [
     "openraft::raft::api::management",
 ];
 
-/// Of the process's log, when it is installed.
+/// The filter state, set by [`install`].
 static LEVELS: OnceLock<Levels> = OnceLock::new();
 
 type Reload = Box<dyn Fn(EnvFilter) -> bool + Send + Sync>;
 
 struct Levels {
-    /// The filter of the settings.
+    /// The filter from the settings.
     settings: String,
-    /// What operators said since, by module.
+    /// Runtime overrides by module.
     said: Mutex<BTreeMap<&'static str, LevelFilter>>,
     reload: Reload,
 }
 
-/// Installs the process's subscriber: stdout, filtered as the settings say.
+/// Installs the global subscriber, which writes to stdout with the configured filter.
 ///
 /// # Errors
-/// When there is one already or the filter does not parse.
+/// A subscriber is already installed, or the filter is invalid.
 pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
     let (log, is_mistyped) = (&config.log, is_mistyped_level(&config.log));
     let settings = if is_mistyped { format!("{},{log}", default_of("log")) } else { log.clone() };
@@ -67,13 +67,12 @@ pub(crate) fn install(config: &Config) -> anyhow::Result<()> {
         );
     }
     let levels = Levels { settings, said: Mutex::default(), reload };
-    // The subscriber above is the first and only one.
+    // This cannot fail, because only one subscriber can be installed.
     drop(LEVELS.set(levels));
     Ok(())
 }
 
-/// The modules behind a log of the reference, which has one for each purpose; none for
-/// a name that is not known.
+/// Returns the modules that correspond to a Nacos log name, or none for an unknown name.
 fn modules(log: &str) -> &'static [&'static str] {
     match log {
         client_log::CLIENT => &[client_log::CLIENT],
@@ -91,11 +90,11 @@ fn modules(log: &str) -> &'static [&'static str] {
     }
 }
 
-/// Sets from which level on a log of the reference is written, at this node until it ends. A name
-/// that is not known changes nothing, as there.
+/// Sets the level for a Nacos log name on this node until it restarts. As in Nacos, an unknown name
+/// is ignored.
 ///
 /// # Errors
-/// The level is none of `trace`, `debug`, `info`, `warn`, `error` and `off`.
+/// The level is not `trace`, `debug`, `info`, `warn`, `error` or `off`.
 pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
     let level = level.trim().parse::<LevelFilter>();
     let level =
@@ -108,7 +107,7 @@ pub(crate) fn set_level(log: &str, level: &str) -> Result<(), String> {
     if (levels.reload)(filter) { Ok(()) } else { Err("cannot reload the log filter".to_owned()) }
 }
 
-/// Of two levels of one module the last counts.
+/// Builds the filter string. The last directive for a module wins.
 fn filter(settings: &str, said: &BTreeMap<&'static str, LevelFilter>) -> String {
     let off = OFF_UNLESS_NAMED.iter().map(|module| format!("{module}=off,"));
     let said = said.iter().map(|(module, level)| format!(",{module}={level}"));

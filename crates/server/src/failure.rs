@@ -149,8 +149,8 @@ pub(crate) enum Failure {
     /// A history entry is corrupt on this node's disk.
     #[error("cannot read the history on this node; try another node")]
     History,
-    /// "cannot complete the read"
-    #[error("read")]
+    /// This node cannot serve the read with the requested consistency.
+    #[error("cannot complete the read")]
     Read(#[source] ReadError),
     /// The memory budget for request bodies is exhausted.
     #[error("too many request bytes in flight")]

@@ -1,9 +1,9 @@
-//! The Raft log: segment files, written by one thread, one fsync for all that waited.
+//! The Raft log: segment files written by one thread with group commit.
 //!
-//! `append` puts entries into memory and a bounded queue and returns; the log's thread drains the
-//! queue, writes once, syncs once and calls back. Votes wait for their fsync. What is not
-//! acknowledged may be lost in a crash, what is acknowledged is not; damage to it is refused at
-//! start, never repaired (`log/recovery.rs`). Disk use is bounded by purging: whole segments go.
+//! `append` adds entries to the cache and a bounded queue, and returns. The writer thread drains
+//! the queue, writes once, fsyncs once and runs the callbacks. Votes wait for their fsync. A crash
+//! can lose only unacknowledged records. Corruption of an acknowledged record fails startup and is
+//! never repaired (`log/recovery.rs`). Purging deletes whole segments, which bounds disk use.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -48,57 +48,58 @@ use spare::Spares;
 use state::LogMap;
 use writer::{Facts, Found, LogWriter, Unfinished};
 
-/// The file whose lock says that a process has the log open.
+/// The file that a process locks while it has the log open.
 pub(crate) const LOCK_FILE: &str = "LOCK";
 
 /// The first segment is small, so that an empty node starts without zeroing a large file.
 const FIRST_SEGMENT_BYTES: u32 = 4 << 20;
 
-/// What can go wrong with the log.
+/// An error of the Raft log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {op} {}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The failed operation.
         op: &'static str,
-        /// The refusal.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Bytes that were durable have changed. Move the directory away and join under a new id.
+    /// Durable data is corrupt. The node must move its data directory aside and rejoin with a new
+    /// ID.
     #[error("corrupt Raft log: {} at offset {offset}: {what}", path.display())]
     Corrupt {
-        /// The file.
+        /// The corrupt file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte offset in the file.
         offset: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         what: &'static str,
     },
-    /// Written by a later release.
+    /// A segment has the format of a newer release.
     #[error("{} has format version {version}, which is newer than this release supports: run a newer \
          release", path.display())]
     NewerFormat {
-        /// The file.
+        /// The segment file.
         path: PathBuf,
-        /// Its version.
+        /// The segment's format version.
         version: u32,
     },
-    /// Written by a later release, in the midst of what this one reads.
+    /// A segment in a supported format contains a record from a newer release.
     #[error(
         "{} at offset {offset} has a record written by a newer release: run that release",
         path.display()
     )]
     NewerRecord {
-        /// The file.
+        /// The segment file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte offset of the record.
         offset: u64,
     },
-    /// Another process has it open.
+    /// Another process has the log open.
     #[error("the Raft log is in use by another process: {} is locked", path.display())]
     Locked {
         /// The lock file.
@@ -118,7 +119,7 @@ impl LogError {
         Self::Corrupt { path: path.to_owned(), offset, what }
     }
 
-    /// One failure for many who wait.
+    /// Wraps one shared failure for one of its many waiters.
     fn shared(error: &Arc<Self>) -> io::Error {
         io::Error::new(error.kind(), Arc::clone(error))
     }
@@ -141,16 +142,16 @@ impl From<LogError> for io::Error {
     }
 }
 
-/// How the log is kept.
+/// The size settings of the log.
 #[derive(Debug, Clone)]
 pub struct LogOptions {
     /// Size of a segment; an entry larger than this gets a segment of its own.
     pub segment_bytes: u32,
-    /// Newest entries kept in memory, in bytes.
+    /// Size of the in-memory cache of the newest entries.
     pub cache_bytes: usize,
-    /// Where a limited read is cut, in bytes.
+    /// Maximum size of a limited read.
     pub read_bytes: u64,
-    /// Bytes that may wait to be written; beyond it `append` waits.
+    /// Maximum bytes queued for writing. Beyond that, `append` waits.
     pub queue_bytes: u32,
 }
 
@@ -165,30 +166,30 @@ impl Default for LogOptions {
     }
 }
 
-/// What an offline check has seen.
+/// The result of scanning the log's files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogSummary {
-    /// Segment files.
+    /// Number of segment files.
     pub segments: usize,
-    /// Valid records of any kind.
+    /// Number of valid records of any kind.
     pub records: u64,
     /// Bytes of valid records.
     pub bytes: u64,
-    /// Entries that were neither truncated nor purged.
+    /// Number of entries that were neither truncated nor purged.
     pub entries: usize,
-    /// The last log id that was purged.
+    /// The last log ID that was purged.
     pub purged: Option<LogId>,
-    /// The last log id.
+    /// The last log ID.
     pub last_log_id: Option<LogId>,
-    /// The vote.
+    /// The last saved vote.
     pub vote: Option<Vote>,
-    /// The last committed log id that was noted.
+    /// The last saved committed log ID.
     pub committed: Option<LogId>,
-    /// File and offset of a torn tail, which opening cuts off.
+    /// File and offset of a torn tail, which opening the log truncates.
     pub torn_at: Option<(PathBuf, u64)>,
 }
 
-/// What writer, readers and handles share.
+/// The state shared by the writer, the readers and the handles.
 #[derive(Debug)]
 struct SharedLog {
     state: Mutex<LogMap>,
@@ -200,7 +201,7 @@ struct SharedLog {
 }
 
 impl SharedLog {
-    /// The state, unless the log has failed: then nothing of it may be trusted to be durable.
+    /// Locks the state. Fails if the log has failed, because its contents may then not be durable.
     fn state(&self) -> io::Result<MutexGuard<'_, LogMap>> {
         let state = self.state.lock();
         state.failed.as_ref().map_or(Ok(()), |error| Err(LogError::shared(error)))?;
@@ -208,7 +209,7 @@ impl SharedLog {
     }
 }
 
-/// The log's thread, joined when its last user is gone.
+/// The writer thread, joined when its last user is dropped.
 #[derive(Debug)]
 struct Running {
     shared: Arc<SharedLog>,
@@ -233,7 +234,7 @@ impl Drop for Running {
     }
 }
 
-/// Looks at the log from outside of Raft; clones share it.
+/// A handle for inspecting and closing the log from outside Raft. Clones share the log.
 #[derive(Debug, Clone)]
 pub struct LogHandle {
     shared: Arc<SharedLog>,
@@ -241,38 +242,38 @@ pub struct LogHandle {
 }
 
 impl LogHandle {
-    /// The last log id in memory; it may not be durable yet.
+    /// Returns the last log ID in memory, which may not be durable yet.
     #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.shared.state.lock().last
     }
 
-    /// The last purged log id.
+    /// Returns the last purged log ID.
     #[must_use]
     pub fn purged(&self) -> Option<LogId> {
         self.shared.state.lock().purged
     }
 
-    /// What there is space for.
+    /// Returns the level of free space.
     #[must_use]
     pub fn space(&self) -> Space {
         self.shared.gauges.space()
     }
 
-    /// What is missing, or was the last time that something was.
+    /// Returns the resource that is exhausted, or that was exhausted last.
     #[must_use]
     pub fn lack(&self) -> Lack {
         self.shared.gauges.lack()
     }
 
-    /// Whether there is space for entries of so many bytes.
+    /// Returns whether the log has space for `bytes` of entries.
     #[must_use]
     pub fn takes(&self, bytes: usize) -> bool {
         self.shared.gauges.takes(bytes as u64)
     }
 
-    /// As [`LogHandle::takes`], for entries that all others follow: once some did not fit, none is taken
-    /// until space returns.
+    /// Like [`LogHandle::takes`], for replicated entries, which must stay in order. After one
+    /// rejection, all entries are rejected until space is available again.
     #[must_use]
     pub fn admits(&self, bytes: usize) -> bool {
         let is_taken = self.takes(bytes);
@@ -282,52 +283,52 @@ impl LogHandle {
         is_taken
     }
 
-    /// How long the disk has been at what it was given last; zero when there is nothing to be done.
+    /// Returns the time that the writer has spent on its current batch, or zero if it is idle.
     #[must_use]
     pub fn busy_for(&self) -> Duration {
         self.shared.gauges.busy_for()
     }
 
-    /// Why the log has stopped, if it has.
+    /// Returns the error that stopped the log, if any.
     #[must_use]
     pub fn failure(&self) -> Option<Arc<LogError>> {
         self.shared.state.lock().failed.clone()
     }
 
-    /// Bytes on disk of the entries in `range`; those still queued do not count.
+    /// Returns the size on disk of the entries in `range`, excluding queued ones.
     #[must_use]
     pub fn bytes_between(&self, range: Range<LogIndex>) -> u64 {
         self.shared.state.lock().bytes_between(&range)
     }
 
-    /// Bytes on disk of all entries that were not purged.
+    /// Returns the size on disk of all entries that were not purged.
     #[must_use]
     pub fn live_bytes(&self) -> u64 {
         self.bytes_between(0..LogIndex::MAX)
     }
 
-    /// The lowest index such that the entries from it on take at most `bytes` on disk: what is
-    /// below it may be purged when so much is to be kept.
+    /// Returns the lowest index from which the entries take at most `bytes` on disk. Purging below
+    /// it retains that much log.
     #[must_use]
     pub fn index_keeping(&self, bytes: u64) -> LogIndex {
         self.shared.state.lock().index_keeping(bytes)
     }
 
-    /// What the log measures.
+    /// Returns the log's metrics.
     #[must_use]
     pub fn metrics(&self) -> &LogMetrics {
         &self.shared.metrics
     }
 
-    /// Writes what is queued, joins the log's thread and unlocks the directory. Blocks. Later
-    /// operations fail. With a full disk what could not be written is given up, unacknowledged.
+    /// Flushes the queue, joins the writer thread and unlocks the directory. Blocking. Later
+    /// operations fail. On a full disk, unwritten operations are dropped without acknowledgment.
     pub fn shutdown(&self) {
         self.running.stop();
     }
 }
 
 impl LogStore {
-    /// Opens or creates the log in `dir`. Blocks: call it from a thread that may.
+    /// Opens or creates the log in `dir`. Blocking.
     ///
     /// # Errors
     /// [`LogError::Locked`], [`LogError::Corrupt`], [`LogError::NewerFormat`],
@@ -336,10 +337,10 @@ impl LogStore {
         Self::open_on(&Host::default(), dir, options)
     }
 
-    /// As [`LogStore::open`], on what the node stands on.
+    /// Opens the log like [`LogStore::open`], using `host` for threads and I/O.
     ///
     /// # Errors
-    /// As [`LogStore::open`].
+    /// Fails like [`LogStore::open`].
     pub(crate) fn open_on(
         host: &Host,
         dir: &Path,
@@ -349,7 +350,7 @@ impl LogStore {
     }
 }
 
-/// Entries that stay in memory when the log is read at the start, in bytes: few will be asked for.
+/// Cache size during recovery. It is small because few recovered entries are read again.
 const RECOVERED_BYTES: usize = 128 << 10;
 
 fn open_on(
@@ -361,8 +362,8 @@ fn open_on(
     let lock = lock(dir)?;
     let disk = disk.holding(dir).map_err(|e| LogError::io(dir, "open", e))?;
     segment::remove_blanks(&disk, dir)?;
-    // A process that was killed may have left names that are not durable. What is acknowledged from here
-    // on rests on them.
+    // A killed process may have left file names that are not durable. All future acknowledgments
+    // depend on them.
     disk.host.sync_dir(dir).map_err(|e| LogError::io(dir, "fsync", e))?;
     let Replay { state, tail, summary } =
         recovery::replay(dir, options.cache_bytes.min(RECOVERED_BYTES), true)?;

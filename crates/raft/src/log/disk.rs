@@ -1,5 +1,5 @@
-//! The few file operations that the log's durability rests on, in one place so that tests can make
-//! them fail.
+//! The file operations on which the log's durability depends, in one place so that tests can inject
+//! faults.
 
 use std::fs::File;
 use std::io;
@@ -12,17 +12,17 @@ use quorate_core::files;
 
 use crate::host::Host;
 
-/// The disk, or in tests a disk with faults.
+/// The log's disk, with fault injection in tests.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LogDisk {
     pub(super) host: Host,
-    /// The log's directory, open: to make names durable needs no other file.
+    /// The log's directory, held open so that syncing it needs no new file descriptor.
     dir: Option<Arc<File>>,
     #[cfg(test)]
     pub(super) faults: Arc<Faults>,
 }
 
-/// What goes wrong in a test.
+/// The faults that a test injects.
 #[cfg(test)]
 #[derive(Debug, Default)]
 pub(super) struct Faults {
@@ -33,7 +33,7 @@ pub(super) struct Faults {
 }
 
 impl LogDisk {
-    /// The disk of `host`, without faults.
+    /// Returns the disk of `host`, without faults.
     pub(super) fn on(host: &Host) -> Self {
         let mut disk = Self::default();
         disk.host.clone_from(host);
@@ -43,7 +43,7 @@ impl LogDisk {
     /// Keeps the log's directory open.
     ///
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(super) fn holding(mut self, dir: &Path) -> io::Result<Self> {
         self.dir = Some(Arc::new(files::patiently(|| File::open(dir))?));
         Ok(self)
@@ -64,7 +64,8 @@ impl LogDisk {
         self.sync_now(file)
     }
 
-    /// As [`LogDisk::sync`], for an opening, during which nothing else goes on.
+    /// Syncs like [`LogDisk::sync`], without the simulated delay. Used while opening the log, when
+    /// nothing else runs.
     pub(super) fn sync_now(&self, file: &File) -> io::Result<()> {
         #[cfg(test)]
         if self.faults.sync.load(Ordering::SeqCst) {
@@ -73,7 +74,7 @@ impl LogDisk {
         self.host.sync(file)
     }
 
-    /// Makes the names in `dir` durable, the log's directory.
+    /// Makes the names in the log's directory `dir` durable.
     pub(super) async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.host.sync_delay().await;
         match &self.dir {
@@ -83,7 +84,7 @@ impl LogDisk {
     }
 }
 
-/// Whether the error means that space is missing, or a file to open, which may come back.
+/// Returns whether the error is a lack of disk space or file descriptors, which may be temporary.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || files::are_used_up(error)

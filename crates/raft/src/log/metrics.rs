@@ -1,4 +1,4 @@
-//! What the log measures.
+//! Metrics of the Raft log.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -8,21 +8,21 @@ use prometheus_client::registry::Registry;
 /// Handles of the log's metrics; clones share them.
 #[derive(Debug, Clone)]
 pub struct LogMetrics {
-    /// Seconds of each fsync.
+    /// Duration of each fsync.
     pub fsync_seconds: Histogram,
-    /// Fsyncs.
+    /// Number of fsyncs.
     pub fsyncs: Counter,
-    /// Bytes written, heads and control records included.
+    /// Bytes written, including record headers and control records.
     pub appended_bytes: Counter,
-    /// Operations taken from the queue at once.
+    /// Operations per batch.
     pub batch_operations: Histogram,
-    /// Bytes written at once.
+    /// Bytes per write.
     pub batch_bytes: Histogram,
-    /// Bytes of all segments, the prepared one included.
+    /// Size of all segments, including the preallocated one.
     pub disk_bytes: Gauge,
     /// Bytes waiting in the queue.
     pub queue_bytes: Gauge,
-    /// Above 0 while space is missing.
+    /// Greater than 0 while disk space or file descriptors are exhausted.
     pub full: Gauge,
 }
 
@@ -47,7 +47,7 @@ impl Default for LogMetrics {
 }
 
 impl LogMetrics {
-    /// Makes them known to a registry.
+    /// Registers the metrics.
     pub fn register(&self, registry: &mut Registry) {
         let Self {
             fsync_seconds,

@@ -1,4 +1,4 @@
-//! The queue between Raft and the log's thread: bounded in bytes, drained as a whole.
+//! The queue between Raft and the writer thread. It is bounded in bytes and drained in batches.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use super::metrics::LogMetrics;
 use crate::host::{Bell, Host};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// What an operation weighs at least: this bounds their number as well.
+/// Minimum cost of an operation, which also bounds the number of queued operations.
 const LEAST_COST: u32 = 1024;
 
-/// One operation, in the order Raft asked for it.
+/// A log operation. Operations are executed in the order in which Raft requested them.
 pub(super) enum LogOperation {
-    /// Write these, sync, then tell.
+    /// Writes and syncs the entries, and then runs the callback.
     Append(Vec<Entry>, IOFlushed<TypeConfig>),
-    /// Write it, sync, then tell.
+    /// Writes and syncs the vote, and then replies.
     Vote(Vote, oneshot::Sender<std::io::Result<()>>),
-    /// Forget what is behind this, sync, then tell.
+    /// Removes the entries after this log ID, syncs, and then replies.
     TruncateAfter(Option<LogId>, oneshot::Sender<std::io::Result<()>>),
-    /// Forget up to this.
+    /// Removes the entries up to this log ID.
     Purge(LogId),
-    /// Note how far the cluster has agreed.
+    /// Records the last committed log ID.
     Committed(Option<LogId>),
 }
 
-/// The queue.
+/// The bounded queue of operations for the writer thread.
 #[derive(Debug)]
 pub(super) struct LogQueue {
     queued: Mutex<QueuedOperations>,
@@ -57,7 +57,7 @@ impl std::fmt::Debug for QueuedOperations {
 }
 
 impl LogQueue {
-    /// A queue of this many bytes.
+    /// Creates a queue of `capacity` bytes.
     pub(super) fn new(capacity: u32, metrics: LogMetrics, host: &Host) -> Self {
         let capacity = capacity.max(LEAST_COST);
         let room = usize::try_from(capacity).unwrap_or(Semaphore::MAX_PERMITS);
@@ -70,17 +70,18 @@ impl LogQueue {
         }
     }
 
-    /// Waits until there is room for an operation of this many bytes. This is the back-pressure.
+    /// Waits until the queue has capacity for an operation of `bytes`. This provides backpressure.
     ///
     /// # Errors
-    /// [`LogError::Stopped`].
+    /// [`LogError::Stopped`] if the queue was stopped.
     pub(super) async fn reserve(&self, bytes: usize) -> Result<Reserved<'_>, LogError> {
         let cost = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(LEAST_COST, self.capacity);
         let permit = self.room.acquire_many(cost).await.map_err(|_| LogError::Stopped)?;
         Ok(Reserved { queue: self, permit, cost })
     }
 
-    /// Takes all that waits, up to the capacity. Waits while there is nothing; `None` at the end.
+    /// Takes the queued operations, up to the capacity, and waits if there are none. Returns `None`
+    /// when the queue is stopped and empty.
     pub(super) async fn drain(&self, into: &mut VecDeque<LogOperation>) -> Option<()> {
         let take = |queued: &mut QueuedOperations| {
             if queued.waits() {
@@ -104,25 +105,25 @@ impl LogQueue {
         Some(())
     }
 
-    /// No more operations are accepted; those that wait are still taken.
+    /// Rejects new operations. Queued operations are still drained.
     pub(super) fn stop(&self) {
         self.queued.lock().stopping = true;
         self.room.close();
         self.changed.ring();
     }
 
-    /// Whether [`Self::stop`] was called.
+    /// Returns whether [`Self::stop`] was called.
     pub(super) fn is_stopping(&self) -> bool {
         self.queued.lock().stopping
     }
 
-    /// Waits for `pause`, less when the queue is stopped.
+    /// Waits for `pause`, or until the queue is stopped.
     pub(super) async fn pause(&self, pause: Duration) {
         let stopping = |queued: &mut QueuedOperations| queued.stopping.then_some(());
         self.changed.wait(&self.queued, Some(pause), stopping).await;
     }
 
-    /// Keeps the log's thread from taking anything.
+    /// Suspends or resumes draining.
     #[cfg(test)]
     pub(super) fn hold(&self, held: bool) {
         self.queued.lock().held = held;
@@ -140,7 +141,7 @@ impl QueuedOperations {
     }
 }
 
-/// Room for one operation.
+/// Reserved capacity for one operation.
 #[derive(Debug)]
 pub(super) struct Reserved<'a> {
     queue: &'a LogQueue,
@@ -152,7 +153,7 @@ impl Reserved<'_> {
     /// Queues the operation.
     ///
     /// # Errors
-    /// [`LogError::Stopped`].
+    /// [`LogError::Stopped`] if the queue was stopped.
     pub(super) fn push(self, operation: LogOperation) -> Result<(), LogError> {
         let mut queued = self.queue.queued.lock();
         if queued.stopping {
@@ -161,7 +162,7 @@ impl Reserved<'_> {
         queued.operations.push_back((operation, self.cost));
         self.queue.metrics.queue_bytes.inc_by(i64::from(self.cost));
         drop(queued);
-        // The log's thread gives the permits back.
+        // The writer thread returns the permits.
         self.permit.forget();
         self.queue.changed.ring();
         Ok(())

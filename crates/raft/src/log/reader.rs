@@ -17,10 +17,10 @@ use super::{LogError, SharedLog};
 use crate::host::Host;
 use crate::types::{Entry, LogIndex, TypeConfig, Vote};
 
-/// How much of a segment is read at once.
+/// Maximum size of one read from a segment.
 const READ_BYTES: u64 = 1 << 20;
 
-/// A handle that reads the log; any number of them, beside the writer.
+/// A reader of the log. Any number of readers can run concurrently with the writer.
 #[derive(Debug, Clone)]
 pub struct LogReader {
     shared: Arc<SharedLog>,
@@ -36,7 +36,7 @@ impl LogReader {
         plan.read(&self.shared.host).await
     }
 
-    /// The entries of `range` piece by piece, so that a long range does not fill the memory.
+    /// Streams the entries of `range` in chunks, so that a long range does not exhaust memory.
     fn pieces(
         &self,
         range: Range<LogIndex>,
@@ -58,7 +58,7 @@ impl LogReader {
                 let limit = cursor.reader.shared.options.read_bytes;
                 match cursor.reader.read(cursor.left.clone(), Some(limit)).await {
                     Ok(entries) => {
-                        // An empty piece is the end of the log.
+                        // An empty chunk marks the end of the log.
                         let next = entries.last().map_or(cursor.left.end, |e| e.log_id.index + 1);
                         cursor.left.start = next;
                         cursor.piece = entries.into_iter();
@@ -115,8 +115,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let plan = {
             let state = self.shared.state()?;
             if state.has_purged(start) {
-                // What is left does not follow what the other node has: replication would send a
-                // hole. Nothing makes it try again until it is told to send a snapshot.
+                // The remaining entries do not follow the follower's log, so replication would send
+                // a gap. An empty result makes it retry until it is told to send a snapshot.
                 return Ok(Vec::new());
             }
             state.plan(start..end, Some(self.shared.options.read_bytes))
@@ -200,7 +200,7 @@ fn read_runs(stretches: &[Stretch]) -> Result<Vec<Entry>, LogError> {
     Ok(entries)
 }
 
-/// Reads neighbours with one read.
+/// Reads adjacent entries with one system call.
 fn read_piece(
     stretch: &Stretch,
     first: LogIndex,

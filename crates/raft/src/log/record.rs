@@ -1,11 +1,12 @@
-//! One record of the log as bytes: a head of fixed size, then the payload.
+//! The encoding of a log record: a fixed-size header, then the payload.
 //!
 //! ```text
 //! len u32 | crc32c u32 | kind u8 | index u64 | term u64 | synced u32 | payload
 //! ```
-//! All little-endian. The checksum covers the segment's sequence number and salt, then kind, index,
-//! term, `synced` and the payload: bytes of another segment, or bytes that a client stored, never
-//! pass for a record of this one. A wrong `len` moves the end of the payload and fails as well.
+//! All integers are little-endian. The checksum covers the segment's sequence number and salt, then
+//! kind, index, term, `synced` and the payload. Bytes from another segment, or stored by a client,
+//! are therefore never mistaken for a record of this segment. A wrong `len` moves the end of the
+//! payload, so it fails the checksum too.
 
 use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
@@ -14,13 +15,13 @@ use openraft::alias::{CommittedLeaderIdOf, LeaderIdOf};
 use crate::members;
 use crate::types::{Entry, LogId, LogIndex, Record, TypeConfig, Vote};
 
-/// Bytes of a record before its payload.
+/// Size of a record header.
 pub(super) const HEAD_BYTES: usize = 29;
 
-/// Where the kind stands in a head.
+/// Offset of the kind byte in a header.
 pub(super) const KIND_AT: usize = 8;
 
-/// The longest payload: offsets inside a segment are 32 bits wide.
+/// Maximum payload size. Offsets within a segment are 32 bits wide.
 pub(super) const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 const BLANK: u8 = 0;
@@ -30,22 +31,22 @@ const MEMBERSHIP: u8 = 2;
 const NONE: &[u8] = &[0];
 const SOME: &[u8] = &[1];
 
-/// What a record says.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// An entry of the Raft log.
     Entry,
     /// The vote of this node.
     Vote,
-    /// Entries behind this log id are gone.
+    /// Removes the entries after a log ID.
     TruncateAfter,
-    /// The last log id known to be committed.
+    /// The last log ID known to be committed.
     Committed,
-    /// Entries up to this log id are gone.
+    /// Removes the entries up to a log ID.
     Purged,
-    /// The segment ends here; the next one goes on.
+    /// Ends the segment. The log continues in the next one.
     Seal,
-    /// What only a later release knows.
+    /// A type that only a newer release supports.
     Later(u8),
 }
 
@@ -62,7 +63,7 @@ impl Kind {
         }
     }
 
-    /// The kind with this number. Zero is none: a zeroed tail holds no record.
+    /// Returns the kind with this number. Zero is invalid, so that a zeroed tail holds no record.
     pub(super) const fn from_number(number: u8) -> Option<Self> {
         Some(match number {
             0 => return None,
@@ -77,25 +78,25 @@ impl Kind {
     }
 }
 
-/// The head of a record.
+/// The header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     /// Bytes of the payload.
     pub(super) len: u32,
-    /// Checksum as read.
+    /// The stored checksum.
     pub(super) crc: u32,
-    /// What the record says.
+    /// The record type.
     pub(super) kind: Kind,
-    /// Log index, or the node id of a vote.
+    /// Log index, or the node ID of a vote.
     pub(super) index: u64,
-    /// Term.
+    /// The term of the log ID or vote.
     pub(super) term: u64,
     /// The offset up to which the segment was fsynced when this record was written.
     pub(super) synced: u32,
 }
 
 impl Head {
-    /// Reads a head. `None`: too short, or no record at all.
+    /// Parses a header. Returns `None` if the input is too short or its kind is zero.
     pub(super) fn parse(mut bytes: &[u8]) -> Option<Self> {
         let len = bytes.try_get_u32_le().ok()?;
         let crc = bytes.try_get_u32_le().ok()?;
@@ -106,14 +107,15 @@ impl Head {
         Some(Self { len, crc, kind, index, term, synced })
     }
 
-    /// Whether head and payload belong together and to the segment with this seed.
+    /// Returns whether the payload's length and checksum match this header, given the segment's
+    /// seed.
     pub(super) fn matches(&self, seed: u32, payload: &[u8]) -> bool {
         usize::try_from(self.len) == Ok(payload.len())
             && self.crc == checksum(seed, self.kind, self.index, self.term, self.synced, &[payload])
     }
 }
 
-/// The seed of every checksum in a segment.
+/// Returns the seed of every checksum in a segment.
 pub(super) fn seed(sequence: u64, salt: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&sequence.to_le_bytes()), &salt.to_le_bytes())
 }
@@ -126,14 +128,14 @@ fn checksum(seed: u32, kind: Kind, index: u64, term: u64, synced: u32, parts: &[
     parts.iter().fold(crc, |crc, part| crc32c::crc32c_append(crc, part))
 }
 
-/// A record that is about to be written. The payload stays where it is until then.
+/// A record that is ready to be encoded. It borrows its payload where possible.
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
-    /// What it says.
+    /// The record type.
     pub(super) kind: Kind,
-    /// Log index, or the node id of a vote.
+    /// Log index, or the node ID of a vote.
     pub(super) index: u64,
-    /// Term.
+    /// The term of the log ID or vote.
     pub(super) term: u64,
     tag: Option<u8>,
     body: Payload<'a>,
@@ -155,7 +157,7 @@ impl Payload<'_> {
 }
 
 impl<'a> Draft<'a> {
-    /// An entry.
+    /// Creates the record of a log entry.
     pub(super) fn entry(entry: &'a Entry) -> Self {
         let (tag, body) = match &entry.payload {
             EntryPayload::Blank => (BLANK, Payload::Borrowed(&[])),
@@ -168,14 +170,14 @@ impl<'a> Draft<'a> {
         Self { kind: Kind::Entry, index, term: leader_id.term, tag: Some(tag), body }
     }
 
-    /// A vote.
+    /// Creates the record of a vote.
     pub(super) fn vote(vote: &Vote) -> Self {
         let body = Payload::Borrowed(if vote.committed { SOME } else { NONE });
         let (index, term) = (vote.leader_id.voted_for, vote.leader_id.term);
         Self { kind: Kind::Vote, index, term, tag: None, body }
     }
 
-    /// A record about a log id, or about none.
+    /// Creates a control record with an optional log ID.
     pub(super) fn about(kind: Kind, log_id: Option<&LogId>) -> Self {
         let (index, term, body) = match log_id {
             Some(id) => (id.index, id.leader_id.term, SOME),
@@ -184,12 +186,12 @@ impl<'a> Draft<'a> {
         Self { kind, index, term, tag: None, body: Payload::Borrowed(body) }
     }
 
-    /// Bytes of the payload.
+    /// Returns the size of the payload.
     pub(super) fn payload_bytes(&self) -> usize {
         self.body.bytes().len() + usize::from(self.tag.is_some())
     }
 
-    /// Appends the record to `buffer`; gives the length of its payload.
+    /// Appends the record to `buffer`, and returns the length of its payload.
     pub(super) fn put(&self, buffer: &mut Vec<u8>, seed: u32, synced: u32) -> u32 {
         let tag = self.tag.map(|tag| [tag]);
         let tag: &[u8] = tag.as_ref().map_or(&[], |tag| tag.as_slice());
@@ -210,29 +212,29 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// A record understood.
+/// A decoded record.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Meaning {
     /// An entry of the Raft log.
     Entry(Entry),
     /// The vote of this node.
     Vote(Vote),
-    /// Entries behind this log id are gone; `None`: all of them.
+    /// Removes the entries after this log ID, or all entries if `None`.
     TruncateAfter(Option<LogId>),
-    /// The last log id known to be committed.
+    /// The last log ID known to be committed.
     Committed(Option<LogId>),
-    /// Entries up to this log id are gone.
+    /// Removes the entries up to this log ID.
     Purged(LogId),
     /// The segment ends here.
     Seal,
-    /// A later release wrote it, and only such a one may go on from here.
+    /// A record from a newer release. This release must not continue the log.
     Later,
 }
 
-/// Understands a record whose checksum was right.
+/// Decodes a record whose checksum is valid.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the malformed part.
 pub(super) fn understand(head: &Head, payload: &[u8]) -> Result<Meaning, &'static str> {
     let log_id = log_id(head.term, head.index);
     Ok(match head.kind {
@@ -250,10 +252,11 @@ pub(super) fn understand(head: &Head, payload: &[u8]) -> Result<Meaning, &'stati
     })
 }
 
-/// The entry of a record. A normal entry's bytes get an allocation of exactly their size.
+/// Decodes the payload of an entry record. A normal entry's bytes are copied into an allocation of
+/// exactly their size.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the malformed part.
 pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, &'static str> {
     let (tag, body) = payload.split_first().ok_or("entry has no type tag")?;
     let payload = match *tag {
@@ -268,7 +271,7 @@ pub(super) fn entry(log_id: LogId, payload: &[u8]) -> Result<Entry, &'static str
     Ok(Entry { log_id, payload })
 }
 
-/// A log id of these parts.
+/// Creates a log ID.
 pub(super) const fn log_id(term: u64, index: LogIndex) -> LogId {
     LogId { leader_id: CommittedLeaderIdOf::<TypeConfig> { term }, index }
 }
@@ -286,7 +289,7 @@ pub(super) fn parse_any(bytes: &[u8]) -> Option<Meaning> {
     let (head, rest) = bytes.split_at_checked(HEAD_BYTES)?;
     let head = Head::parse(head)?;
     let payload = rest.get(..usize::try_from(head.len).ok()?)?;
-    // The meaning is read whatever the checksum says, so that a fuzzer gets past it.
+    // Decode before verifying the checksum, so that a fuzzer reaches the decoder.
     let meaning = understand(&head, payload).ok();
     if head.matches(seed(0, 0), payload) { meaning } else { None }
 }
@@ -330,7 +333,7 @@ mod tests {
     fn every_flipped_bit_is_noticed() {
         let mut bytes = Vec::new();
         Draft::entry(&normal(40)).put(&mut bytes, seed(0, 0), 1);
-        // What follows in the file must not help a wrong length.
+        // The following bytes in the file must not make a wrong length valid.
         bytes.extend_from_slice(&[0; 64]);
         for bit in 0..(bytes.len() - 64) * 8 {
             let mut bytes = bytes.clone();

@@ -1,9 +1,10 @@
-//! Reading a log back: replay every segment, tell a torn tail from damage.
+//! Log recovery: replays every segment, and distinguishes a torn tail from corruption.
 //!
-//! A large write may reach the disk in any order of its sectors, so valid records behind a bad one
-//! prove nothing by themselves. Each record carries `synced`, the offset that was durable when it
-//! was written. A bad record at x is a torn tail, unless a later valid record has `synced` > x (then
-//! x was durable once) or a later segment exists (it is begun only after this one was synced).
+//! The sectors of a large write can reach the disk in any order, so valid records after a bad one
+//! do not prove corruption. Each record therefore carries `synced`, the offset that was durable
+//! when it was written. A bad record at offset x is a torn tail, unless a later valid record has
+//! `synced` > x, or a later segment exists. Both prove that x was durable, because a segment is
+//! started only after the previous one was synced.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
@@ -20,17 +21,17 @@ use super::state::{LogMap, Placement, Spot};
 use super::{LogError, LogSummary};
 use crate::types::LogIndex;
 
-/// How much of a file is looked at at once.
+/// Size of the buffer for scanning a file.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// A log as read from its files.
+/// The result of replaying the segments.
 #[derive(Debug)]
 pub(super) struct Replay {
-    /// What it says.
+    /// The recovered state.
     pub(super) state: LogMap,
-    /// Where it ends; `None`: there is no segment.
+    /// The end of the log, or `None` if there is no segment.
     pub(super) tail: Option<Tail>,
-    /// What was seen.
+    /// Statistics of the scan.
     pub(super) summary: LogSummary,
 }
 
@@ -39,17 +40,17 @@ pub(super) struct Replay {
 pub(super) struct Tail {
     /// The newest segment.
     pub(super) segment: Arc<Segment>,
-    /// Where its valid records end.
+    /// The offset at which its valid records end.
     pub(super) end: u64,
     /// Whether its last record is a seal.
     pub(super) is_sealed: bool,
-    /// Up to here it was surely durable.
+    /// The offset up to which the segment is known to be durable.
     synced: u64,
-    /// Up to here bytes other than zero follow the end.
+    /// The end of the nonzero bytes that follow the valid records.
     dirty_end: u64,
 }
 
-/// Reads the log of a directory. `cache_bytes` bounds what stays in memory of its entries.
+/// Replays the log in a directory, caching at most `cache_bytes` of its entries.
 ///
 /// # Errors
 /// [`LogError::Io`], [`LogError::Corrupt`], [`LogError::NewerFormat`], [`LogError::NewerRecord`].
@@ -95,12 +96,12 @@ pub(super) fn replay(dir: &Path, cache_bytes: usize, writable: bool) -> Result<R
 }
 
 impl Tail {
-    /// Makes the end what it was read as: writes again what may never have become durable (after a
-    /// failed fsync the page cache can hold what the disk does not), zeroes what is cut off (a stale
-    /// record must not line up behind new ones), and syncs.
+    /// Makes the recovered tail durable. Rewrites the records that may never have been synced,
+    /// because after a failed fsync the page cache can hold data that the disk does not. Zeroes the
+    /// torn part, so that no stale record can line up behind new ones. Then syncs.
     ///
     /// # Errors
-    /// [`LogError::Io`].
+    /// [`LogError::Io`] if a file operation fails.
     pub(super) fn repair(&self, disk: &LogDisk) -> Result<(), LogError> {
         let Segment { file, path, .. } = &*self.segment;
         let wrap = |e| LogError::io(path, "repair", e);
@@ -127,7 +128,7 @@ struct Replayer {
     cache_bytes: usize,
 }
 
-/// What one segment held.
+/// The result of scanning one segment.
 struct SegmentScan {
     end: u64,
     is_sealed: bool,
@@ -171,7 +172,7 @@ impl Replayer {
         match meaning {
             Meaning::Entry(entry) => {
                 let index = entry.log_id.index;
-                // A log may begin anywhere, but it goes on one by one.
+                // A log can start at any index, but must then be contiguous.
                 let begins = state.last.is_none() && state.placed_entries() == 0;
                 if self.expected != Some(index) && !(begins && self.expected == Some(0)) {
                     return Err("entry index out of sequence");
@@ -200,7 +201,7 @@ impl Replayer {
         Ok(())
     }
 
-    /// Whether the oldest segment holds all that was not purged.
+    /// Checks that the segments start with the first entry that was not purged.
     fn check_whole(&self, first: u64, path: &Path) -> Result<(), LogError> {
         let whole = match self.state.purged {
             None => first == 1,
@@ -213,7 +214,7 @@ impl Replayer {
     }
 }
 
-/// Records of a segment one after the other, until one is not valid.
+/// A reader that yields a segment's records up to the first invalid one.
 struct Records {
     reader: BufReader<File>,
     left: u64,
@@ -250,7 +251,8 @@ impl Records {
     }
 }
 
-/// Decides what follows the last valid record of the newest segment.
+/// Scans the bytes after the newest segment's last valid record, and fails if they prove
+/// corruption.
 fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError> {
     let wrap = |e| LogError::io(&segment.path, "read", e);
     let file_end = segment.file.metadata().map_err(wrap)?.len();
@@ -261,7 +263,8 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
     while offset < file_end {
         let read = read_into(&segment.file, &mut piece, offset).map_err(wrap)?;
         let bytes = piece.get(..read).unwrap_or_default();
-        // Nearly all of the tail is zero: comparing is much faster than looking at each byte.
+        // Nearly all of the tail is zero, and comparing slices is much faster than testing each
+        // byte.
         if zeros.get(..read) != Some(bytes)
             && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
         {
@@ -273,7 +276,7 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
                 }
             }
         }
-        // Overlap, so that no head is missed between two pieces.
+        // Overlap the chunks, so that a header that spans two of them is found.
         let step = if read < PIECE_BYTES { read } else { read - (HEAD_BYTES - 1) };
         if step == 0 {
             break;
@@ -283,7 +286,7 @@ fn find_end(segment: Arc<Segment>, scan: &SegmentScan) -> Result<Tail, LogError>
     Ok(Tail { end: scan.end, is_sealed: scan.is_sealed, synced: scan.synced, dirty_end, segment })
 }
 
-/// Whether a valid record at `at` was written when everything up to beyond `bad` was durable.
+/// Returns whether there is a valid record at `at` that was written after offset `bad` was durable.
 fn proves_damage(
     segment: &Segment,
     head: &[u8],
@@ -291,7 +294,7 @@ fn proves_damage(
     bad: u64,
     file_end: u64,
 ) -> io::Result<bool> {
-    // Nearly all bytes are no head, and most of them end here.
+    // Fast path: the kind byte rules out most offsets.
     let kind = head.get(KIND_AT).and_then(|kind| Kind::from_number(*kind));
     if matches!(kind, None | Some(Kind::Later(_))) {
         return Ok(false);
@@ -309,7 +312,8 @@ fn proves_damage(
 /// Checks the log of a directory without changing anything.
 ///
 /// # Errors
-/// [`LogError::Locked`] while a node has it open, otherwise as [`super::LogStore::open`].
+/// [`LogError::Locked`] while a node has the log open. Otherwise fails like
+/// [`super::LogStore::open`].
 pub fn verify(dir: &Path) -> Result<LogSummary, LogError> {
     let path: PathBuf = dir.join(super::LOCK_FILE);
     let _lock = match File::open(&path) {

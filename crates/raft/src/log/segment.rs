@@ -1,10 +1,10 @@
-//! A segment file: its name, its header, and how a blank one is made.
+//! Segment files: their names, header format and preallocation.
 //!
 //! ```text
 //! magic 8 | format version u32 | sequence u64 | first index u64 | salt u64 | facts u32 | crc32c u32
 //! ```
-//! The name says the sequence number as well. A file gets its `.seg` name only after its header is
-//! durable, so a `.seg` file without a valid header is damaged.
+//! The file name also contains the sequence number. A file gets its `.seg` name only after its
+//! header is durable, so a `.seg` file without a valid header is corrupt.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -31,18 +31,15 @@ const UNFINISHED: &str = "tmp";
 /// An open segment, shared by the writer and the readers.
 #[derive(Debug)]
 pub(super) struct Segment {
-    /// The file.
     pub(super) file: Arc<File>,
-    /// Its name.
     pub(super) path: PathBuf,
-    /// Its header.
     pub(super) header: Preamble,
-    /// The seed of its checksums.
+    /// The seed of the record checksums.
     pub(super) seed: u32,
 }
 
 impl Segment {
-    /// Puts the parts together.
+    /// Creates a segment from an open file and its header.
     pub(super) fn new(file: Arc<File>, path: PathBuf, header: Preamble) -> Self {
         let seed = record::seed(header.sequence, header.salt);
         Self { file, path, header, seed }
@@ -78,24 +75,24 @@ impl Segment {
     }
 }
 
-/// What a segment says about itself.
+/// The header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Preamble {
-    /// Its number: one more than its predecessor's.
+    /// The segment number, one more than that of the previous segment.
     pub(super) sequence: u64,
-    /// The index that the next entry had when the segment was begun.
+    /// The next log index at the time that the segment was started.
     pub(super) first_index: LogIndex,
-    /// Random: nobody can make up a record of this segment.
+    /// A random checksum salt, so that clients cannot forge a record of this segment.
     pub(super) salt: u64,
     /// Bytes of the records that were durable before the segment got its name.
     pub(super) facts_bytes: u32,
 }
 
 impl Preamble {
-    /// A header with a new salt.
+    /// Creates a header with a new salt.
     ///
     /// # Errors
-    /// The system has no randomness.
+    /// Fails if the system's random number generator is unavailable.
     pub(super) fn new(
         disk: &LogDisk,
         sequence: u64,
@@ -106,7 +103,7 @@ impl Preamble {
         Ok(Self { sequence, first_index, salt, facts_bytes })
     }
 
-    /// As bytes.
+    /// Encodes the header.
     pub(super) fn bytes(&self) -> Vec<u8> {
         let Self { sequence, first_index, salt, facts_bytes } = self;
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
@@ -121,7 +118,8 @@ impl Preamble {
         bytes
     }
 
-    /// From bytes. Later formats keep this layout, so that we can tell them from damage.
+    /// Decodes a header. Later formats must keep this layout, so that they can be distinguished
+    /// from corruption.
     fn parse(bytes: &[u8; HEADER_BYTES], path: &Path) -> Result<Self, LogError> {
         let corrupt = |offset, what| LogError::corrupt(path, offset, what);
         let (checked, mut crc) = bytes.split_at(CHECKED_BYTES);
@@ -149,24 +147,25 @@ impl Preamble {
     }
 }
 
-/// A file full of zeros that is not yet a segment.
+/// A preallocated, zero-filled file that is not yet a segment.
 #[derive(Debug)]
 pub(super) struct Blank {
-    /// The file.
     pub(super) file: Arc<File>,
-    /// Its temporary name.
+    /// The temporary path.
     pub(super) path: PathBuf,
-    /// The number it is meant for.
+    /// The sequence number that the segment will have.
     pub(super) sequence: u64,
-    /// Its size.
+    /// The file size.
     pub(super) bytes: u64,
 }
 
 impl Blank {
-    /// Makes and syncs one. Overwriting zeros later needs no new blocks and no journal commit.
+    /// Creates and syncs a zero-filled file. Overwriting it later needs no block allocation or
+    /// journal commit.
     ///
     /// # Errors
-    /// Any of the file system; then nothing is left behind. `go_on` false: `Interrupted`.
+    /// Returns the file system's error, or `Interrupted` if `go_on` returns false. The file is then
+    /// removed.
     pub(super) fn create(
         disk: &LogDisk,
         dir: &Path,
@@ -181,24 +180,24 @@ impl Blank {
         match zero(disk, &file, 0, bytes, go_on) {
             Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes }),
             Err(error) => {
-                // A full disk must not be kept full by half of a file.
+                // A partial file must not keep a full disk full.
                 disk.host.remove(&path)?;
                 Err(error)
             }
         }
     }
 
-    /// The name it gets when it becomes a segment.
+    /// Returns the path that the file will have as a segment.
     pub(super) fn final_path(&self, dir: &Path) -> PathBuf {
         dir.join(format!("{:08}.{EXTENSION}", self.sequence))
     }
 }
 
-/// Writes zeros from `start` to `end`, synced piece by piece so that the log's own fsync never
-/// waits behind all of it.
+/// Writes zeros from `start` to `end`. Syncs each chunk, so that the log's own fsync never waits
+/// for all of them.
 ///
 /// # Errors
-/// Any of the file system; `go_on` false: `Interrupted`.
+/// Returns the file system's error, or `Interrupted` if `go_on` returns false.
 pub(super) fn zero(
     disk: &LogDisk,
     file: &File,
@@ -221,10 +220,10 @@ pub(super) fn zero(
     Ok(())
 }
 
-/// The segments of a directory in order. Their numbers must be without a gap.
+/// Lists the segments of a directory in order. Their numbers must be contiguous.
 ///
 /// # Errors
-/// [`LogError::Io`]; [`LogError::Corrupt`] when one is missing.
+/// [`LogError::Io`], or [`LogError::Corrupt`] if a segment is missing.
 pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
     let mut found = Vec::new();
     for path in files(dir)? {
@@ -247,10 +246,10 @@ pub(super) fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, LogError> {
     Ok(found)
 }
 
-/// Removes blanks that a stopped process left behind.
+/// Removes the preallocated files that an earlier process left behind.
 ///
 /// # Errors
-/// [`LogError::Io`].
+/// [`LogError::Io`] if a file operation fails.
 pub(super) fn remove_blanks(disk: &LogDisk, dir: &Path) -> Result<(), LogError> {
     for path in files(dir)? {
         if path.extension().is_some_and(|extension| extension == UNFINISHED) {

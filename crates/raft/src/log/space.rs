@@ -1,8 +1,8 @@
-//! How much space the log has left, and for how long its disk has been at one batch.
+//! Tracks the log's free space, and the time that the writer has spent on its current batch.
 //!
-//! The next segment is made before it is needed, so a full disk is known while this one still takes
-//! entries. Its last part is then kept for votes, purges and the like: a node without space goes on
-//! answering its leader and can help to elect another.
+//! The next segment is preallocated, so a full disk is detected while the current segment still has
+//! space. Its last part is then reserved for votes, purges and other control records. A node
+//! without space can thus still respond to its leader and vote in elections.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,48 +13,51 @@ use prometheus_client::metrics::gauge::Gauge;
 use quorate_core::files::are_used_up;
 use tokio::time::Instant;
 
-/// This part of a segment is not for entries while there is no next one.
+/// Without a next segment, one part in this many of the current segment is reserved for control
+/// records.
 const KEPT_PART: u64 = 8;
 
-/// What a log has space for.
+/// The level of free space in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Space {
-    /// The next segment is there, or is being made.
+    /// The next segment is ready, or is being preallocated.
     #[default]
     Enough,
-    /// There is no space for the next segment. This one still takes entries.
+    /// The next segment cannot be allocated, but the current one still accepts entries.
     Little,
-    /// No more entries.
+    /// The log accepts no more entries.
     Spent,
 }
 
-/// What is missing where there is not enough space.
+/// The resource that is exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Lack {
-    /// Room on the disk.
+    /// Disk space.
     #[default]
     Room,
-    /// Files to open: this process or the machine has too many open.
+    /// File descriptors, of this process or of the host.
     Files,
 }
 
-/// What the log's threads note of it. It falls by itself when space returns.
+/// The space indicators that the log's threads update. They clear automatically when space is
+/// available again.
 #[derive(Debug, Default)]
 pub(super) struct Gauges {
-    /// The next segment cannot be made.
+    /// Whether the next segment cannot be allocated.
     has_no_next: AtomicBool,
-    /// A write waits for space.
+    /// Whether a write is waiting for space.
     is_waiting: AtomicBool,
-    /// An entry did not fit into this segment: the others follow it.
+    /// Whether an entry did not fit into the current segment, so that later entries are rejected
+    /// too.
     is_closed: AtomicBool,
-    /// What was missing the last time.
+    /// The resource that was exhausted last.
     lack: Mutex<Lack>,
-    /// Size of the newest segment, and what is left of it.
+    /// The size of the newest segment. `left` is its unwritten part.
     capacity: AtomicU64,
     left: AtomicU64,
-    /// Since when the log's thread has been at one batch.
+    /// The time at which the writer started its current batch.
     busy_since: Mutex<Option<Instant>>,
-    /// Above 0 while space is missing.
+    /// Greater than 0 while a resource is exhausted.
     full: Gauge,
 }
 
@@ -63,7 +66,7 @@ impl Gauges {
         Self { full, ..Self::default() }
     }
 
-    /// Notes what is missing, before it is said that something is.
+    /// Records the exhausted resource. Must be called before the shortage is reported.
     pub(super) fn set_lack(&self, error: &io::Error) {
         *self.lack.lock() = if are_used_up(error) { Lack::Files } else { Lack::Room };
     }
@@ -72,16 +75,16 @@ impl Gauges {
         *self.lack.lock()
     }
 
-    /// Whether the next segment can be made. Gives whether that is new.
+    /// Records whether the next segment can be allocated. Returns whether that changed.
     pub(super) fn set_next(&self, can_be_made: bool) -> bool {
         if !can_be_made && !self.has_no_next() {
-            // What was closed was another segment.
+            // The flag referred to an earlier segment.
             self.is_closed.store(false, Ordering::SeqCst);
         }
         self.set(&self.has_no_next, !can_be_made)
     }
 
-    /// Whether a write waits for space. Gives whether that is new.
+    /// Records whether a write is waiting for space. Returns whether that changed.
     pub(super) fn set_waiting(&self, is_waiting: bool) -> bool {
         self.set(&self.is_waiting, is_waiting)
     }
@@ -94,7 +97,7 @@ impl Gauges {
         is_new
     }
 
-    /// No entry is taken until there is another segment.
+    /// Rejects entries until the next segment is available.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
     }
@@ -103,7 +106,7 @@ impl Gauges {
         self.has_no_next.load(Ordering::SeqCst)
     }
 
-    /// How far the newest segment is written.
+    /// Records the size and write offset of the newest segment.
     pub(super) fn set_extent(&self, capacity: u64, written: u64) {
         self.capacity.store(capacity, Ordering::Relaxed);
         self.left.store(capacity.saturating_sub(written), Ordering::Relaxed);
@@ -117,7 +120,7 @@ impl Gauges {
         self.busy_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Whether entries of so many bytes can be written.
+    /// Returns whether `bytes` of entries can be written.
     pub(super) fn takes(&self, bytes: u64) -> bool {
         let kept = self.capacity.load(Ordering::Relaxed) / KEPT_PART;
         let fits = || self.left.load(Ordering::Relaxed) >= bytes.saturating_add(kept);
@@ -160,7 +163,7 @@ mod tests {
     fn what_follows_an_entry_that_does_not_fit_waits_with_it() {
         let gauges = Gauges::default();
         gauges.set_extent(800, 0);
-        // Too late: there is a next segment again.
+        // Closing has no effect while a next segment is available.
         gauges.close();
         assert!(gauges.takes(1));
         gauges.set_next(false);

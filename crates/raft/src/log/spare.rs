@@ -1,5 +1,5 @@
-//! The thread beside the log's own: it prepares the next segment before it is needed and deletes
-//! those that were purged, so that neither is ever in the way of an fsync.
+//! A background thread that preallocates the next segment and deletes purged ones, so that neither
+//! delays an fsync.
 
 use std::cell::Cell;
 use std::io;
@@ -20,13 +20,13 @@ use super::segment::{Blank, Segment};
 use super::space::Gauges;
 use crate::host::Bell;
 
-/// Pause after each mebibyte of zeros, and after each part of a file that is deleted: the log's syncs do not
-/// wait behind them.
+/// Pause after each MiB of zeros and each step of a deletion, so that the log's fsyncs are not
+/// delayed.
 const PACE: Duration = Duration::from_millis(20);
-/// How long to wait before asking a full disk again.
+/// Delay before retrying on a full disk.
 pub(super) const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// The thread's handle.
+/// The handle of the preallocation thread.
 #[derive(Debug)]
 pub(super) struct Spares {
     desk: Arc<Desk>,
@@ -43,7 +43,7 @@ struct Desk {
     work: Mutex<Work>,
     changed: Bell,
     stopping: AtomicBool,
-    /// The log waits for a blank.
+    /// Whether the writer is waiting for a preallocated file.
     awaited: AtomicBool,
 }
 
@@ -56,10 +56,10 @@ struct Work {
 }
 
 impl Spares {
-    /// Starts the thread. It notes whether the next segment can be had.
+    /// Starts the thread, which reports in `gauges` whether the next segment can be allocated.
     ///
     /// # Errors
-    /// No thread could be started.
+    /// Fails if the thread cannot be started.
     pub(super) fn start(
         dir: &Path,
         bytes: u64,
@@ -84,22 +84,22 @@ impl Spares {
         Ok(Self { desk, thread })
     }
 
-    /// Asks for the segment with this number.
+    /// Requests preallocation of the segment with this number.
     pub(super) fn want(&self, sequence: u64) {
         self.desk.work.lock().wanted = Some(sequence);
         self.desk.changed.ring();
     }
 
-    /// Gives these to be deleted, the oldest first. Their purge must be durable.
+    /// Queues segments for deletion, oldest first. Their purge must already be durable.
     pub(super) fn doom(&self, segments: Vec<Arc<Segment>>) {
         self.desk.work.lock().doomed.extend(segments);
         self.desk.changed.ring();
     }
 
-    /// The wanted blank; waits for it as long as the disk has space or `go_on` says so.
+    /// Waits for the requested file. On a full disk, keeps waiting only while `go_on` returns true.
     ///
     /// # Errors
-    /// [`LogError::Io`]; [`LogError::Stopped`] when it was given up.
+    /// [`LogError::Io`], or [`LogError::Stopped`] if the wait was abandoned.
     pub(super) async fn take(&self, go_on: impl Fn() -> bool + Send) -> Result<Blank, LogError> {
         let look = |work: &mut Work| {
             if let Some((path, op, source)) = work.failed.take() {
@@ -116,7 +116,7 @@ impl Spares {
         };
         self.desk.awaited.store(true, Ordering::Relaxed);
         loop {
-            // Now and then without a ring: nobody rings when the log is told to stop.
+            // Wake periodically, because stopping the log does not notify this condition variable.
             if let Some(taken) =
                 self.desk.changed.wait(&self.desk.work, Some(FULL_PAUSE), look).await
             {
@@ -128,10 +128,10 @@ impl Spares {
 }
 
 impl Drop for Spares {
-    /// Deletes what is doomed, then ends.
+    /// Deletes the queued segments, and then stops the thread.
     fn drop(&mut self) {
         self.desk.stopping.store(true, Ordering::Relaxed);
-        // Under the lock, so that the thread cannot miss it between its check and its wait.
+        // Take the lock, so that the thread cannot miss the flag between its check and its wait.
         drop(self.desk.work.lock());
         self.desk.changed.ring();
         if let Some(thread) = self.thread.take()
@@ -142,7 +142,7 @@ impl Drop for Spares {
     }
 }
 
-/// What the thread does next.
+/// The thread's next task.
 enum Chore {
     Delete(Vec<Arc<Segment>>),
     Prepare(u64),
@@ -181,7 +181,8 @@ impl Desk {
         let begun = self.metrics.appended_bytes.get();
         let pieces = Cell::new(0);
         let go_on = || {
-            // Ready by the time that the log has filled half of as much.
+            // Zero at least twice as fast as the log grows, so that the file is ready by the time
+            // that the log has written half a segment.
             let appended = self.metrics.appended_bytes.get() - begun;
             if pieces.replace(pieces.get() + 1) << 20 > 2 * appended {
                 self.pause();
@@ -240,13 +241,13 @@ impl Desk {
             let bytes = segment.file.metadata().map_err(wrap)?.len();
             self.disk.host.remove(&path).map_err(wrap)?;
             crash::point("log-purge-deleted");
-            // One by one: a crash must never leave a gap among the numbers.
+            // Sync each deletion, so that a crash never leaves a gap in the segment numbers.
             self.disk.sync_dir(&self.dir).await.map_err(wrap)?;
             self.metrics.disk_bytes.dec_by(i64::try_from(bytes).unwrap_or(i64::MAX));
-            // What it takes is freed here, unless somebody still reads it.
+            // Free the file's blocks gradually, unless a reader still has it open.
             let mut pace = || {
                 self.pause();
-                // Who waits for the next segment waits for this thread: then the rest goes at once.
+                // If the writer is waiting for this thread, free the rest at once.
                 let is_awaited = self.awaited.load(Ordering::Relaxed);
                 if is_awaited { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
             };

@@ -1,9 +1,10 @@
-//! What the log knows without reading: its bounds, the newest entries, and where the others lie.
+//! The log's in-memory state: its bounds, a cache of the newest entries, and the locations of the
+//! others.
 //!
-//! Two pictures of the log live here. The *logical* one (`purged`, `last`, the cache) changes when
-//! Raft asks; the *placed* one (`segments`) when the log's thread has written. The placed one lags,
-//! but below the first cached entry both agree: an entry leaves the cache only after it was placed
-//! and while no truncation is on its way.
+//! It holds two views of the log. The *logical* view (`purged`, `last` and the cache) changes when
+//! Raft requests an operation. The *placed* view (`segments`) changes when the writer has written
+//! it. The placed view lags, but both agree below the first cached entry: an entry is evicted only
+//! after it was placed, and only while no truncation is pending.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,21 +16,21 @@ use super::segment::Segment;
 use crate::types::{Entry, LogId, LogIndex, Record, Vote};
 use openraft::EntryPayload;
 
-/// What an entry weighs in memory beside its content.
+/// Memory overhead of a cached entry, in addition to its payload.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// The log's state.
+/// The in-memory state of the log.
 #[derive(Debug, Default)]
 pub(super) struct LogMap {
-    /// The last log id that was purged.
+    /// The last log ID that was purged.
     pub(super) purged: Option<LogId>,
-    /// The last log id, the purged one if no entry is left.
+    /// The last log ID, or the purged one if no entry is left.
     pub(super) last: Option<LogId>,
-    /// The vote, durable.
+    /// The durable vote.
     pub(super) vote: Option<Vote>,
-    /// The last committed log id that we were told.
+    /// The last committed log ID that Raft reported.
     pub(super) committed: Option<LogId>,
-    /// Why the log has stopped.
+    /// The error that stopped the log.
     pub(super) failed: Option<Arc<LogError>>,
     cache: VecDeque<Entry>,
     cache_bytes: usize,
@@ -48,65 +49,65 @@ struct Placed {
     bytes: u64,
 }
 
-/// Where an entry lies in its segment.
+/// The location of an entry in its segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Spot {
-    /// Where its record begins.
+    /// The offset of the record.
     pub(super) offset: u32,
-    /// Bytes of its payload.
+    /// The size of the payload.
     pub(super) len: u32,
 }
 
 impl Spot {
-    /// Bytes of its record.
+    /// Returns the size of the record, including its header.
     pub(super) fn bytes(self) -> u64 {
         u64::from(self.len) + HEAD_BYTES as u64
     }
 }
 
-/// What the log's thread has written, in order.
+/// A change that the writer has written. Changes are applied in write order.
 #[derive(Debug)]
 pub(super) enum Placement {
-    /// An entry lies here in the newest segment.
+    /// An entry was written at this location in the newest segment.
     Entry(LogIndex, Spot),
-    /// Entries from this index on are gone.
+    /// The entries from this index on were removed.
     TruncateFrom(LogIndex),
-    /// Entries up to this index are gone.
+    /// The entries up to this index were removed.
     Purge(LogIndex),
 }
 
-/// A consistent view of some entries; those of the disk still have to be read.
+/// A consistent view of a range of entries, of which the uncached ones must still be read.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// The older ones.
+    /// The older entries, on disk.
     pub(super) disk: Vec<Stretch>,
-    /// The newer ones.
+    /// The newer entries, from the cache.
     pub(super) cached: Vec<Entry>,
 }
 
-/// Neighbours in one segment.
+/// A run of adjacent entries in one segment.
 #[derive(Debug)]
 pub(super) struct Stretch {
     /// The segment. It stays readable after its file was deleted.
     pub(super) segment: Arc<Segment>,
-    /// Index of the first.
+    /// The index of the first entry.
     pub(super) first: LogIndex,
-    /// Where they lie.
+    /// The location of each entry.
     pub(super) spots: Vec<Spot>,
 }
 
 impl LogMap {
-    /// The index of the next entry.
+    /// Returns the index of the next entry.
     pub(super) fn next_index(&self) -> LogIndex {
         self.last.map_or(0, |last| last.index + 1)
     }
 
-    /// Whether an entry with this index may follow. An empty log takes any.
+    /// Returns whether an entry with this index can be appended. An empty log accepts any index.
     pub(super) fn accepts(&self, index: LogIndex) -> bool {
         self.last.is_none() || index == self.next_index()
     }
 
-    /// Whether the entry with this index was purged.
+    /// Returns whether the entry with this index was purged.
     pub(super) fn has_purged(&self, index: LogIndex) -> bool {
         self.purged.is_some_and(|purged| index <= purged.index)
     }
@@ -118,7 +119,7 @@ impl LogMap {
         self.cache.push_back(entry);
     }
 
-    /// Forgets the entries behind `after`.
+    /// Removes the entries after `after` from the logical view.
     pub(super) fn truncate_after(&mut self, after: Option<LogId>) {
         self.truncations += 1;
         let after = after.max(self.purged);
@@ -134,7 +135,7 @@ impl LogMap {
         self.last = after;
     }
 
-    /// Forgets the entries up to `upto`.
+    /// Removes the entries up to `upto` from the logical view.
     pub(super) fn purge(&mut self, upto: LogId) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -151,7 +152,7 @@ impl LogMap {
         }
     }
 
-    /// Frees the oldest cached entries beyond `capacity` bytes that can be read from the disk.
+    /// Evicts the oldest cached entries beyond `capacity` bytes, if they can be read from disk.
     pub(super) fn evict(&mut self, capacity: usize) {
         if self.truncations != self.truncations_placed {
             return;
@@ -166,12 +167,12 @@ impl LogMap {
         }
     }
 
-    /// Begins a segment.
+    /// Adds a new, empty segment.
     pub(super) fn add_segment(&mut self, segment: Arc<Segment>) {
         self.segments.push_back(Placed { segment, first: 0, spots: VecDeque::new(), bytes: 0 });
     }
 
-    /// Notes what was written to the newest segment.
+    /// Applies a written change to the placed view.
     pub(super) fn place(&mut self, change: &Placement) {
         match *change {
             Placement::Entry(index, spot) => {
@@ -207,8 +208,9 @@ impl LogMap {
         }
     }
 
-    /// Takes out the oldest segments that hold no entry any more, never the newest one. Before
-    /// anything was purged the oldest stay, even if truncated: nothing would say why they are gone.
+    /// Removes and returns the oldest segments that have no entries left, but never the newest.
+    /// Until the first purge, even truncated segments stay, because recovery would report them as
+    /// missing.
     pub(super) fn take_emptied(&mut self) -> Vec<Arc<Segment>> {
         let mut emptied = Vec::new();
         while self.purge_placed
@@ -221,7 +223,7 @@ impl LogMap {
         emptied
     }
 
-    /// The index of the oldest placed entry.
+    /// Returns the index of the oldest placed entry.
     pub(super) fn placed_first(&self) -> Option<LogIndex> {
         self.segments.iter().find(|placed| !placed.spots.is_empty()).map(|placed| placed.first)
     }
@@ -231,12 +233,12 @@ impl LogMap {
         newest.map_or(0, Placed::end)
     }
 
-    /// How many entries the placed picture has.
+    /// Returns the number of placed entries.
     pub(super) fn placed_entries(&self) -> usize {
         self.segments.iter().map(|placed| placed.spots.len()).sum()
     }
 
-    /// Bytes on disk of the entries in `range`, as far as they are placed.
+    /// Returns the size on disk of the placed entries in `range`.
     pub(super) fn bytes_between(&self, range: &Range<LogIndex>) -> u64 {
         self.segments
             .iter()
@@ -249,7 +251,7 @@ impl LogMap {
             .sum()
     }
 
-    /// The lowest index such that the placed entries from it on take at most `bytes`.
+    /// Returns the lowest index from which the placed entries take at most `bytes`.
     pub(super) fn index_keeping(&self, bytes: u64) -> LogIndex {
         let mut left = bytes;
         let mut keep = self.next_index();
@@ -269,14 +271,14 @@ impl LogMap {
         keep
     }
 
-    /// Bytes of cached entries.
+    /// Returns the size of the cached entries.
     #[cfg(test)]
     pub(super) fn cache_bytes(&self) -> usize {
         self.cache_bytes
     }
 
-    /// Finds the entries of `range`: all of them, or the first ones that together have at most
-    /// `limit` bytes, but at least one.
+    /// Plans a read of `range`. With a `limit`, includes only the first entries that fit in that
+    /// many bytes, but at least one.
     pub(super) fn plan(&self, range: Range<LogIndex>, limit: Option<u64>) -> Plan {
         let end = range.end.min(self.next_index());
         let live = self.purged.map_or(0, |purged| purged.index + 1);
@@ -329,15 +331,15 @@ impl Placed {
     }
 }
 
-/// How much may still be taken.
+/// The remaining byte budget of a read.
 struct Budget {
     left: Option<u64>,
     taken: bool,
 }
 
 impl Budget {
-    /// Takes `bytes`, unless they are too many and something was taken before. Once it has refused
-    /// it refuses everything.
+    /// Consumes `bytes` and returns whether they fit. The first call always succeeds. After one
+    /// failure, all calls fail.
     fn take(&mut self, bytes: u64) -> bool {
         let Some(left) = self.left else { return true };
         let rest = left.checked_sub(bytes);

@@ -1,4 +1,4 @@
-//! The log as openraft writes to it.
+//! The log's implementation of openraft's storage interface.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::record::{HEAD_BYTES, MAX_PAYLOAD_BYTES};
 use super::{LogError, Running, SharedLog};
 use crate::types::{Entry, LogId, Record, TypeConfig, Vote};
 
-/// What an entry without content takes in the queue, at least.
+/// Minimum queue cost of an entry, in addition to its payload.
 const ENTRY_COST: usize = 64;
 
 /// The Raft log of this node. One writer; readers come from `get_log_reader`.
@@ -26,14 +26,15 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Room in the queue; if the log has failed, why.
+    /// Reserves queue capacity. If the log has failed, returns that failure.
     async fn room(&self, bytes: usize) -> io::Result<Reserved<'_>> {
         let room = self.shared.queue.reserve(bytes).await;
         drop(self.shared.state()?);
         Ok(room?)
     }
 
-    /// Forgets what is behind `after`. What is returned resolves when the disk has forgotten it, too.
+    /// Removes the entries after `after`. The returned receiver resolves when the truncation is
+    /// durable.
     pub(super) async fn cut(
         &self,
         after: Option<LogId>,
@@ -45,12 +46,12 @@ impl LogStore {
         Ok(durable)
     }
 
-    /// Cuts off entries that the state contradicts: of an earlier term than what it has applied last, but
-    /// not before it. A node of an earlier release that lost its power when it had taken over a snapshot
-    /// may have left such a tail, and Raft does not start on one.
+    /// Truncates entries that conflict with the applied state: those at or after its index, but of
+    /// an earlier term. An earlier release could leave such a tail after a power loss during a
+    /// snapshot install, and Raft does not start with one.
     ///
     /// # Errors
-    /// As [`RaftLogStorage::truncate_after`].
+    /// Fails like [`RaftLogStorage::truncate_after`].
     pub(crate) async fn cut_contradicted(&mut self, applied: Option<LogId>) -> io::Result<()> {
         let last = self.shared.state()?.last;
         let is_behind = |last: LogId| applied.is_some_and(|applied| last.index >= applied.index);
@@ -62,7 +63,7 @@ impl LogStore {
             ?applied,
             "truncated Raft log entries that conflict with the snapshot"
         );
-        // All that is left of the log is in the state already.
+        // The state already includes all valid entries of the log.
         self.truncate_after(None).await
     }
 }
@@ -124,7 +125,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        // Raft goes on with a snapshot or a vote for a shorter log, which rest on it.
+        // Wait for durability: Raft may next install a snapshot or vote for a shorter log, which
+        // both depend on this truncation.
         self.cut(last_log_id).await?.await.map_err(|_| LogError::Stopped)?
     }
 
@@ -135,7 +137,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Checks that these entries are neighbours and gives the bytes they take in the queue.
+/// Checks that the entries are contiguous, and returns their queue cost in bytes.
 fn check(entries: &[Entry]) -> io::Result<usize> {
     let mut bytes = 0;
     let mut next = None;

@@ -1,4 +1,4 @@
-//! The log as a whole: openraft's own suite, durability, damage, bounds.
+//! Tests of the whole log: openraft's storage suite, durability, corruption and limits.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -101,7 +101,7 @@ impl Log {
     }
 }
 
-/// Looks until it is so: counters of the writer's thread tell nobody when they change.
+/// Polls until `holds` is true, because the writer's counters send no notifications.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + Duration::from_secs(10);
     while !holds() {
@@ -236,7 +236,7 @@ async fn queued_appends_share_one_fsync() {
         flushed.await.unwrap().unwrap();
     }
     assert_eq!(log.fsyncs(), before + 1);
-    // What need not be durable asks for no fsync.
+    // Saving the commit index needs no fsync.
     let written = log.handle.metrics().appended_bytes.clone();
     let total = written.get();
     log.store.save_committed(Some(id(1, 3))).await.unwrap();
@@ -282,7 +282,7 @@ async fn append_waits_while_the_queue_is_full() {
     let early = tokio::time::timeout(Duration::from_millis(20), &mut second).await;
     assert!(early.is_err());
     drop(second);
-    // What was given up left nothing behind.
+    // The canceled append had no effect.
     assert_eq!(log.handle.last_log_id(), Some(id(1, 0)));
     log.store.shared.queue.hold(false);
     log.append(vec![entry(1, 1, 30_000)]).await.unwrap();
@@ -321,7 +321,7 @@ async fn rewritten_entries_stay_in_memory_until_they_are_written() {
     let cut = log.store.cut(Some(id(1, 9))).await.unwrap();
     let new: Vec<_> = (10..60).map(|index| entry(2, index, 100)).collect();
     let flushed = log.submit(new.clone()).await.unwrap();
-    // On disk the old ones still stand at these indexes.
+    // The disk still has the old entries at these indexes.
     log.handle.shared.state.lock().evict(0);
     assert_eq!(log.all().await[10..], new);
     log.store.shared.queue.hold(false);
@@ -376,7 +376,7 @@ async fn two_processes_do_not_share_a_log() {
     let second = LogStore::open(log.dir.path(), small());
     assert!(matches!(second, Err(LogError::Locked { .. })), "{second:?}");
     assert!(matches!(verify(log.dir.path()), Err(LogError::Locked { .. })));
-    // The last one to be dropped unlocks, without a shutdown.
+    // Dropping the last owner releases the lock without a shutdown.
     let Log { dir, store, handle, reader, .. } = log;
     drop(handle);
     drop(store);
@@ -410,7 +410,7 @@ async fn a_failed_fsync_is_final() {
     assert!(second.await.unwrap().is_err());
     assert!(matches!(log.handle.failure().as_deref(), Some(LogError::Io { op: "fsync", .. })));
 
-    // The disk is well again, the log is not.
+    // The log stays failed after the disk recovers.
     log.disk.faults.sync.store(false, Ordering::SeqCst);
     let fsyncs = log.fsyncs();
     assert!(log.append(entries(5..6, 1)).await.is_err());
@@ -442,7 +442,7 @@ async fn a_full_disk_delays_and_loses_nothing() {
     let mut log = log.reopen().await;
     assert_eq!(log.all().await.len(), 200);
 
-    // Shutting down gives up what cannot be written.
+    // Shutdown drops the operations that cannot be written.
     log.disk.faults.full.store(true, Ordering::SeqCst);
     let flushed = log.submit(entries(200..201, 100)).await.unwrap();
     until("the space is spent", || log.handle.space() == Space::Spent);

@@ -1,5 +1,5 @@
-//! The thread that owns the newest segment: it drains the queue, writes once, syncs at most once,
-//! and tells those who waited.
+//! The writer thread, which owns the newest segment. For each batch, it drains the queue, writes
+//! once, fsyncs at most once, and notifies the waiters.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -26,29 +26,29 @@ use crate::types::{LogId, LogIndex, TypeConfig, Vote};
 /// The write buffer's allocation that is kept between batches.
 const KEPT_BUFFER_BYTES: usize = 1 << 20;
 
-/// The log's thread.
+/// The state of the writer thread.
 #[derive(Debug)]
 pub(super) struct LogWriter {
     pub(super) shared: Arc<SharedLog>,
     pub(super) disk: LogDisk,
     pub(super) dir: PathBuf,
     pub(super) spares: Spares,
-    /// Held until the thread has ended, so that nobody opens the directory before.
+    /// Held until the thread exits, so that no other process opens the directory earlier.
     pub(super) _lock: File,
     pub(super) segment: Arc<Segment>,
-    /// The size of its file: beyond it a write would need new blocks.
+    /// The size of the segment file. A write beyond it would allocate new blocks.
     pub(super) capacity: u64,
-    /// Where the next write goes.
+    /// The offset of the next write.
     pub(super) offset: u64,
-    /// Up to here the segment is durable.
+    /// The offset up to which the segment is durable.
     pub(super) synced: u64,
-    /// What the next segment begins with.
+    /// The state with which the next segment starts.
     pub(super) head: Facts,
     pub(super) next_index: LogIndex,
     pub(super) batch: Unfinished,
 }
 
-/// The facts that every segment repeats at its beginning, so that its predecessors can go.
+/// The state that every segment repeats at its start, so that earlier segments can be deleted.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Facts {
     pub(super) vote: Option<Vote>,
@@ -56,7 +56,7 @@ pub(super) struct Facts {
     pub(super) purged: Option<LogId>,
 }
 
-/// What was taken from the queue and is not yet finished.
+/// The batch in progress.
 #[derive(Default)]
 pub(super) struct Unfinished {
     operations: VecDeque<LogOperation>,
@@ -83,15 +83,15 @@ impl Callback {
     fn finish(self, result: io::Result<()>) {
         match self {
             Self::Append(done) => done.io_completed(result),
-            // Nobody waits for it any more: it is durable all the same.
+            // The operation is durable even if its caller has stopped waiting.
             Self::Vote(_, done) | Self::Truncation(done) => drop(done.send(result)),
         }
     }
 }
 
 impl LogWriter {
-    /// Works until the queue is stopped and empty, or something fails for good. `is_sealed`: the
-    /// newest segment takes no more records.
+    /// Processes batches until the queue is stopped and empty, or a fatal error occurs. `is_sealed`
+    /// means that the newest segment accepts no more records.
     pub(super) async fn run(mut self, is_sealed: bool) {
         if let Err(error) = self.begin(is_sealed).await {
             return self.fail(error).await;
@@ -104,7 +104,7 @@ impl LogWriter {
                 .batch_operations
                 .observe(f64::from(u32::try_from(operations).unwrap_or(u32::MAX)));
             shared.gauges.set_busy(true);
-            // A panic must reach those who wait, or Raft would wait for ever.
+            // A panic must fail the waiters, or Raft would wait forever.
             let outcome = AssertUnwindSafe(self.process()).catch_unwind().await;
             shared.gauges.set_busy(false);
             if let Err(error) = outcome.unwrap_or(Err(LogError::Stopped)) {
@@ -114,7 +114,7 @@ impl LogWriter {
         }
     }
 
-    /// Brings a log that was just opened to where it can go on.
+    /// Prepares a newly opened log for writing.
     async fn begin(&mut self, is_sealed: bool) -> Result<(), LogError> {
         self.spares.want(self.segment.header.sequence + 1);
         if is_sealed {
@@ -194,7 +194,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Puts a record into the buffer, into the next segment if this one has no room.
+    /// Encodes a record into the buffer, and first rolls to the next segment if this one is full.
     async fn put(&mut self, draft: &Draft<'_>) -> Result<(), LogError> {
         let record_bytes = (HEAD_BYTES + draft.payload_bytes()) as u64;
         let end = self.offset + self.batch.buffer.len() as u64;
@@ -211,7 +211,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Whether the segment has nothing but its head, at most.
+    /// Returns whether the segment holds no more than its header and initial state records.
     fn is_fresh(&self, end: u64) -> bool {
         const FACTS: usize = 3;
         end <= (HEADER_BYTES + FACTS * (HEAD_BYTES + 1)) as u64
@@ -254,8 +254,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Makes what was written durable. A failure is final: the pages may be lost, so neither may
-    /// the sync be repeated nor anything be acknowledged after it.
+    /// Syncs the segment. A failure is fatal: the dirty pages may be lost, so the sync must not be
+    /// retried and nothing more may be acknowledged.
     async fn sync(&mut self) -> Result<(), LogError> {
         let begin = Instant::now();
         self.disk.sync(&self.segment.file).await.map_err(|e| self.io_error("fsync", e))?;
@@ -265,10 +265,10 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Ends this segment and goes on in the next.
+    /// Seals this segment and continues in the next one.
     async fn roll(&mut self) -> Result<(), LogError> {
         self.write().await?;
-        // First the next one, then the seal: while space is missing this segment stays open.
+        // Get the next file before sealing, so that this segment stays open while the disk is full.
         let blank = self.spares.take(|| !self.shared.queue.is_stopping()).await?;
         let synced = self.narrow(self.synced)?;
         let seal = Draft::about(Kind::Seal, None);
@@ -294,7 +294,7 @@ impl LogWriter {
         self.spares.want(segment.header.sequence + 1);
         self.segment = segment;
         self.capacity = blank.bytes;
-        // All of the last one may have been purged while it was the newest.
+        // The previous segment may have been purged completely while it was the newest.
         self.batch.may_free = true;
         self.offset = offset;
         self.synced = offset;
@@ -302,7 +302,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Repeats a write while the disk is full. No fsync goes through here.
+    /// Retries a write while the disk is full. Never used for an fsync.
     async fn retry(
         &self,
         op: &'static str,
@@ -329,7 +329,7 @@ impl LogWriter {
         }
     }
 
-    /// Tells those who waited.
+    /// Notifies the batch's waiters of success.
     fn finish(&mut self) {
         for waiting in self.batch.waiting.drain(..) {
             if let Callback::Vote(vote, _) = &waiting {
@@ -339,7 +339,7 @@ impl LogWriter {
         }
     }
 
-    /// Remembers why the log stopped and tells all who wait or will come.
+    /// Records the fatal error, and fails all current and future operations.
     async fn fail(&mut self, error: LogError) {
         tracing::error!(%error, "Raft log writer stopped");
         let error = Arc::new(error);
@@ -368,7 +368,8 @@ impl LogWriter {
     }
 }
 
-/// What makes a segment of a blank: header and facts, to be synced before it gets its name.
+/// The header and initial state records that turn a preallocated file into a segment. They must be
+/// synced before the file is renamed.
 pub(super) struct Found {
     segment: Arc<Segment>,
     bytes: Vec<u8>,
@@ -376,7 +377,7 @@ pub(super) struct Found {
 
 impl Found {
     /// # Errors
-    /// [`LogError::Io`].
+    /// [`LogError::Io`] if a file operation fails.
     pub(super) fn new(
         disk: &LogDisk,
         dir: &Path,
@@ -400,7 +401,7 @@ impl Found {
         let facts_bytes = u32::try_from(facts_bytes).unwrap_or(0);
         let header = Preamble::new(disk, blank.sequence, first_index, facts_bytes)
             .map_err(wrap("generate a salt for"))?;
-        // Not a second handle: there may be none left.
+        // Share the descriptor, because the process may have none left.
         let segment = Segment::new(Arc::clone(&blank.file), blank.final_path(dir), header);
         let mut bytes = header.bytes();
         for draft in drafts {
@@ -409,10 +410,11 @@ impl Found {
         Ok(Self { segment: Arc::new(segment), bytes })
     }
 
-    /// Writes it and gives it its name, at once. Gives the offset behind the facts too.
+    /// Writes, syncs and renames the segment without retries. Returns it with the offset after its
+    /// initial state records.
     ///
     /// # Errors
-    /// [`LogError::Io`].
+    /// [`LogError::Io`] if a file operation fails.
     pub(super) fn name(
         self,
         disk: &LogDisk,

@@ -1,8 +1,8 @@
-//! Torn tails are cut, damage is refused.
+//! Recovery tests: a torn tail is truncated, and corruption is rejected.
 
 use super::*;
 
-/// A log of ten entries in one segment, closed; the last record is entry 9.
+/// Returns a closed log with entries 0 to 9 in one segment, and that segment's path.
 async fn ten(len: usize) -> (TempDir, PathBuf) {
     let mut log = Log::new(LogOptions { segment_bytes: 8192, ..small() }).await;
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
@@ -13,7 +13,7 @@ async fn ten(len: usize) -> (TempDir, PathBuf) {
     (log.close(), path)
 }
 
-/// Where the valid records end.
+/// Returns the offset at which the valid records end.
 fn end_of(path: &Path) -> usize {
     fs::read(path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1
 }
@@ -29,7 +29,7 @@ async fn the_last_record_torn_anywhere_is_cut() {
     let end = end_of(&path);
     let begin = end - record::HEAD_BYTES - 41;
     let mut dir = Some(dir);
-    // How a torn write looks: nothing behind the cut, or only the last sectors, or other bytes.
+    // A torn write loses its end, loses its start, or contains wrong bytes.
     type Tear = fn(&mut [u8], usize);
     let tears: [Tear; 3] = [
         |record, cut| record[cut..].fill(0),
@@ -52,7 +52,7 @@ async fn the_last_record_torn_anywhere_is_cut() {
                 assert_eq!(summary.torn_at, dirty.then(|| (path.clone(), begin as u64)));
                 assert_eq!(end_of(&path), begin_of_zero(&whole, begin), "zeroed");
             }
-            // What is written next is not followed by what was cut off.
+            // The truncated bytes must not reappear after the next record.
             log.append(vec![entry(2, all.len() as u64, 3)]).await.unwrap();
             let mut log = log.reopen().await;
             assert_eq!(log.all().await.len(), all.len() + 1);
@@ -72,7 +72,7 @@ async fn valid_records_of_a_torn_batch_are_cut_as_well() {
     log.append(entries(5..10, 40)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let dir = log.close();
-    // Of the second batch, the middle record did not reach the disk; those behind it did.
+    // The middle record of the second batch did not reach the disk, but the later ones did.
     let end = end_of(&path);
     let middle = end - 3 * (record::HEAD_BYTES + 41);
     let mut bytes = fs::read(&path).unwrap();
@@ -80,7 +80,7 @@ async fn valid_records_of_a_torn_batch_are_cut_as_well() {
     fs::write(&path, &bytes).unwrap();
     let mut log = open(dir).await.unwrap();
     assert_eq!(log.all().await, entries(0..7, 40));
-    // A record as long as the bad one: the stale ones would line up behind it.
+    // The new record is as long as the bad one, so stale records would line up after it.
     log.append(vec![entry(2, 7, 40)]).await.unwrap();
     assert_eq!(log.reopen().await.all().await.len(), 8);
 }
@@ -106,7 +106,7 @@ async fn a_flipped_byte_in_the_middle_is_refused() {
     }
     let error = LogStore::open(dir.path(), small()).unwrap_err();
     assert!(error.to_string().contains("00000001.seg at offset"), "{error}");
-    // Refused means untouched.
+    // A rejected log is not modified.
     assert_eq!(fs::read(&path).unwrap().len(), whole.len());
 }
 
@@ -157,7 +157,7 @@ async fn any_bad_record_in_an_older_segment_is_refused() {
         let error = verify(dir.path()).unwrap_err();
         assert!(matches!(&error, LogError::Corrupt { path: p, .. } if p == path), "{at}: {error}");
     }
-    // So is one that was cut short.
+    // A truncated older segment is rejected too.
     fs::write(path, &whole[..end - 40]).unwrap();
     assert!(matches!(verify(dir.path()), Err(LogError::Corrupt { .. })));
 }
@@ -236,7 +236,7 @@ async fn a_crash_before_purged_files_are_deleted_is_mended() {
     let left = segment::list(dir.path()).unwrap();
     let gone = files.len() - left.len();
     assert!(gone >= 3);
-    // The oldest go first, so what a crash leaves is any newer part of them.
+    // Segments are deleted oldest first, so a crash can leave any suffix of them.
     for back in 1..=gone {
         for at in gone - back..gone {
             fs::write(&files[at].1, &copies[at]).unwrap();
@@ -258,7 +258,7 @@ async fn damaged_facts_are_refused() {
     let mut log = Log::new(small()).await;
     log.store.save_vote(&Vote::new(3, 3)).await.unwrap();
     log.append(entries(0..26, 100)).await.unwrap();
-    // The newest segment has nothing but its facts.
+    // Reduce the newest segment to its initial state records.
     let newest = |log: &Log| segment::list(log.dir.path()).unwrap().pop().unwrap().1;
     let first = newest(&log);
     let mut next = 26;
@@ -286,7 +286,7 @@ async fn a_purge_that_is_not_written_deletes_nothing() {
     log.append(entries(0..100, 100)).await.unwrap();
     let before = log.segments();
     log.store.truncate_after(None).await.unwrap();
-    // Raft has asked for a purge; the log's thread has not got to it when a segment rolls.
+    // Raft has requested a purge, but a segment rolls before the writer processes it.
     log.handle.shared.state.lock().purged = Some(id(1, 0));
     log.append(entries(0..100, 100)).await.unwrap();
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
@@ -295,7 +295,7 @@ async fn a_purge_that_is_not_written_deletes_nothing() {
     assert_eq!(log.all().await, entries(0..100, 100));
 }
 
-/// Power loss: of what was written after the last fsync any sectors may be missing.
+/// Simulates a power loss, which can drop any sectors written after the last fsync.
 async fn lose_power(durable: u64, later: u64, len: usize, kept: Vec<bool>) {
     let mut log = Log::new(LogOptions { segment_bytes: 1 << 16, ..small() }).await;
     for index in 0..durable {

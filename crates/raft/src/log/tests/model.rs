@@ -30,7 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the log should be.
+/// The expected state of the log.
 #[derive(Debug, Default)]
 struct Model {
     entries: Vec<Entry>,
@@ -146,7 +146,7 @@ proptest! {
     #[test]
     fn no_bytes_make_the_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         fuzz_record(&bytes);
-        // Most of them stop at the kind or the length; help them past.
+        // Most inputs fail on the kind or the length, so fix those to reach the decoder.
         let mut bytes = bytes;
         if let Some(kind) = bytes.get_mut(record::KIND_AT) {
             *kind = *kind % 6 + 1;

@@ -1,4 +1,5 @@
-//! What a log of an earlier release looks like, and what one of a later release does not pass for.
+//! Format compatibility: records keep their released encoding, and those of a newer release are
+//! rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -56,7 +57,8 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
     assert!(written == RECORDS, "not as many as expected:\n{written}");
 }
 
-/// A closed log of three entries, its only segment, and where its records end.
+/// Returns a closed log of three entries, its only segment, and the offset at which its records
+/// end.
 async fn three() -> (TempDir, PathBuf, u64) {
     let mut log = Log::new(small()).await;
     log.append(entries(0..3, 9)).await.unwrap();
@@ -66,7 +68,7 @@ async fn three() -> (TempDir, PathBuf, u64) {
     (dir, path, end)
 }
 
-/// Writes the segment's last entry again with another kind or tag, under a checksum that is right.
+/// Rewrites the segment's last entry with another kind or tag and a valid checksum.
 fn change_last(path: &Path, end: u64, change: impl FnOnce(&mut [u8])) -> u64 {
     let begin = end - (HEAD_BYTES + 10) as u64;
     let segment = Segment::open(path, 1, true).unwrap();

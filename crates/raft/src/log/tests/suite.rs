@@ -73,7 +73,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Both with the memory as it is and with so little that nearly all is read from segments.
+/// A log builder for the suite, which runs with the default cache and with one so small that nearly
+/// all reads go to disk.
 struct Builder(LogOptions);
 
 impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {

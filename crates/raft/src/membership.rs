@@ -1,7 +1,7 @@
-//! Who takes part: founding, joining, being told of each other, and changing the members.
+//! Cluster membership: bootstrap, joining, handshakes and membership changes.
 //!
-//! Changes are made by the leader alone, one at a time, under one lock; a change that another
-//! leader made meanwhile is noticed by the log id of the members it was based on.
+//! Only the leader makes changes, one at a time under a lock. Each change is conditional on the log
+//! ID of the membership that it was based on, which detects a concurrent change by another leader.
 
 mod change;
 mod codec;

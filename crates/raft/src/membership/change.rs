@@ -1,4 +1,5 @@
-//! Changes of the members and of the leader: checked and made by the leader, one at a time.
+//! Membership changes and leadership transfers. The leader validates and executes them one at a
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,88 +21,89 @@ use crate::peer::codec::member_in;
 use crate::peer::wire;
 use crate::types::{Member, NodeId, StoredMembership};
 
-/// Longest that one change may wait to be committed. Beyond, it may still be.
+/// Timeout for committing a change. The change may still commit later.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
-/// Longest that a change waits for another one.
+/// Timeout for waiting on a concurrent change.
 pub(super) const TURN_LIMIT: Duration = Duration::from_secs(10);
-/// A member that has not answered its leader for so long is not counted on.
+/// A member that has not responded to the leader for this long counts as unreachable.
 const SILENT: Duration = Duration::from_millis(1500);
-/// Feature level that knows `Command::Retire`.
+/// The feature level that introduced `Command::Retire`.
 const RETIRING_LEVEL: u32 = 2;
-/// How often somebody is asked to take the leadership over, two seconds each.
+/// Number of leadership transfer attempts, of two seconds each.
 const HAND_OVER_TRIES: usize = 3;
-/// Until a change is tried again when no other leader appears before.
+/// Delay before retrying a change, unless the leader changes sooner.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A change of the members or of the leader.
+/// A membership change or leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Adds the running node at an address, which belongs to no cluster yet: as a learner, which
-    /// becomes a voter when it has caught up, unless it is to stay a learner.
+    /// Adds the running node at an address as a learner. The node must not belong to a cluster. It
+    /// is promoted to voter when it has caught up, unless `stays_learner` is set.
     Add {
-        /// Its peer address.
+        /// The node's peer address.
         address: String,
-        /// Not to be promoted.
+        /// Whether to exclude the node from automatic promotion.
         stays_learner: bool,
     },
-    /// The same for a node that asked for itself.
+    /// Adds a node that requested to join, as a learner.
     Admit {
-        /// The node.
+        /// The node's ID.
         id: NodeId,
-        /// Its addresses.
+        /// The node's addresses.
         member: Member,
     },
-    /// Removes members for good.
+    /// Removes members permanently.
     Remove {
-        /// Their ids.
+        /// The IDs of the members.
         ids: BTreeSet<NodeId>,
     },
-    /// Puts a learner in the place of a voter, in one joint change.
+    /// Replaces a voter with a learner in one joint-consensus change.
     Replace {
-        /// The voter that goes, for good.
+        /// The voter to remove permanently.
         old: NodeId,
         /// The learner that becomes a voter.
         new: NodeId,
     },
-    /// Hands leadership over.
+    /// Transfers leadership.
     Transfer {
-        /// To this voter; `None`: to the one with the longest log.
+        /// The target voter, or `None` for the most suitable one.
         to: Option<NodeId>,
     },
 }
 
-/// Why a change was not made.
+/// A failed membership change.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MembershipError {
-    /// No leader took it until the deadline. Nothing was changed.
+    /// No leader accepted the change before the deadline. Nothing was changed.
     #[error("no leader")]
     NoLeader,
-    /// As things are it will not be made. Says what to do.
+    /// The change is not possible in the current state. The message includes the remedy.
     #[error("{0}")]
     Refused(String),
-    /// It was begun and may have been made: look at the status.
+    /// The change was started and may have been applied. Check the cluster status.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
-/// What became of a change at one node.
+/// The result of attempting a change on one node.
 #[derive(Debug, Clone)]
 pub(crate) enum ChangeOutcome {
-    /// Made; what was done.
+    /// The change was applied. Holds its description.
     Made(String),
-    /// Not made.
+    /// The change was rejected, for this reason.
     Refused(String),
     /// Another node leads, or is about to.
     Moved,
-    /// Begun.
+    /// The change was started, and its outcome is unknown.
     Failed(String),
 }
 
 impl Node {
-    /// Has the leader make a change. Says what was done.
+    /// Executes a change on the leader, and returns a description of the result.
     ///
     /// # Errors
-    /// [`MembershipError`].
+    /// [`MembershipError`] if there is no leader, the change is rejected, or its outcome is
+    /// unknown.
     pub async fn administer(
         &self,
         change: Change,
@@ -125,7 +127,7 @@ impl Node {
             if Instant::now() + RETRY_PAUSE > deadline {
                 return Err(MembershipError::NoLeader);
             }
-            // Another leader, or the same one once it is ready.
+            // Retry with a new leader, or with the same one once it is ready.
             drop(tokio::time::timeout(RETRY_PAUSE, leaders.changed()).await);
         }
     }
@@ -158,7 +160,7 @@ impl Inner {
                 use tonic::Code::{FailedPrecondition, Unauthenticated, Unimplemented};
                 let code = status.code();
                 if matches!(code, FailedPrecondition | Unauthenticated) {
-                    // It was never taken.
+                    // The request was rejected before it was processed.
                     ChangeOutcome::Moved
                 } else if code == Unimplemented {
                     ChangeOutcome::Refused(
@@ -174,7 +176,7 @@ impl Inner {
         }
     }
 
-    /// Makes a change here, if this node leads.
+    /// Executes a change if this node leads.
     pub(crate) async fn change(&self, change: Change) -> ChangeOutcome {
         let Ok(_turn) = tokio::time::timeout(TURN_LIMIT, self.changing.lock()).await else {
             return ChangeOutcome::Refused(
@@ -258,14 +260,14 @@ impl Inner {
             return ChangeOutcome::Refused(why);
         }
         if ids.contains(&self.id) {
-            // Whoever leads next removes this node.
+            // The next leader removes this node.
             self.hand_over_leadership(None).await;
             return ChangeOutcome::Moved;
         }
         let going: BTreeSet<_> = voters.intersection(&ids).copied().collect();
         let text = format!("removed {}", names(&ids));
         let learners: BTreeSet<_> = ids.difference(&voters).copied().collect();
-        // Voters that go are no members any more, because they are not retained.
+        // Removed voters do not become learners, because `retain` is false.
         let change = ChangeMembers::Batch(vec![
             ChangeMembers::RemoveNodes(learners),
             ChangeMembers::RemoveVoters(going),
@@ -281,7 +283,7 @@ impl Inner {
         if !voters.contains(&old) {
             return ChangeOutcome::Refused(format!("node {} is not a voter", name(old)));
         }
-        // A leader is replaced by the next one, and only a voter can be that.
+        // A leader must first transfer leadership to be replaced, which needs another voter.
         if voters.len() == 1 {
             return ChangeOutcome::Refused(format!(
                 "node {} is the only voter and cannot be replaced: add a node without --learner, \
@@ -343,10 +345,10 @@ impl Inner {
                 "cannot transfer leadership: there is no other voter".to_owned(),
             );
         }
-        // A disk may just be slow.
+        // Retry, because the target's disk may only be slow.
         for _ in 0..HAND_OVER_TRIES {
             self.hand_over_leadership(to).await;
-            // It may lead no more, and nobody else yet.
+            // This node may have stepped down before a successor was elected.
             if self.raft.metrics().borrow_watched().state != ServerState::Leader {
                 self.await_successor().await;
             }
@@ -358,7 +360,7 @@ impl Inner {
         ChangeOutcome::Failed("the leadership transfer timed out".to_owned())
     }
 
-    /// Commits a change of the members that was decided upon `base`.
+    /// Commits a membership change, provided that the membership is still `base`.
     pub(super) async fn commit(
         &self,
         change: ChangeMembers<NodeId, Member>,
@@ -394,7 +396,7 @@ impl Inner {
         }
     }
 
-    /// The members as the log names them.
+    /// Formats the members for a log line.
     fn members_listed(&self) -> String {
         let members = self.peers.members().into_iter().map(|(id, member, votes)| {
             format!("{} at {member}{}", name(id), if votes { "" } else { " (learner)" })
@@ -402,14 +404,14 @@ impl Inner {
         members.collect::<Vec<_>>().join(", ")
     }
 
-    /// openraft writes ids in decimal.
+    /// Converts the decimal node IDs in an openraft message to hexadecimal.
     fn with_hex_ids(&self, text: String) -> String {
         let ids = self.peers.members().into_iter().map(|(id, ..)| id);
         ids.fold(text, |text, id| text.replace(&id.to_string(), &name(id)))
     }
 
-    /// Has the cluster remember that ids are gone for good. A hint for people, not for safety:
-    /// who is no member has no vote.
+    /// Records node IDs as permanently removed. This only improves error messages. Safety does not
+    /// depend on it, because a non-member has no vote.
     pub(super) async fn retire(&self, done: &ChangeOutcome, ids: BTreeSet<NodeId>) {
         let is_done = matches!(done, ChangeOutcome::Made(_)) && !ids.is_empty();
         if !is_done || self.feature_level() < RETIRING_LEVEL {
@@ -425,8 +427,9 @@ impl Inner {
         Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config)
     }
 
-    /// Why these voters could not go on by themselves. They are asked now: members that could not
-    /// commit their own change would leave the cluster between two sets of members.
+    /// Returns an error message if these voters have no reachable quorum. They are contacted now,
+    /// because voters that cannot commit the change would leave the cluster stuck in joint
+    /// consensus.
     async fn lacks_majority(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -475,7 +478,7 @@ impl Inner {
         self.silence(id) > self.max_silence()
     }
 
-    /// How long a member has not answered this leader.
+    /// Returns the time since a member last responded to this leader.
     pub(super) fn silence(&self, id: NodeId) -> Duration {
         if id == self.id {
             return Duration::ZERO;
@@ -486,7 +489,7 @@ impl Inner {
         heard.map_or(Duration::MAX, |at| at.elapsed())
     }
 
-    /// Whether a member's log is as long as this leader's, but for what is on its way.
+    /// Returns whether a member has replicated this leader's log, except for entries in flight.
     pub(super) fn is_caught_up(&self, id: NodeId) -> bool {
         const LAG_ENTRIES: u64 = 1000;
         let metrics = self.raft.metrics();

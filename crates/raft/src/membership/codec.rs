@@ -1,4 +1,4 @@
-//! Changes of the members and their outcomes as they travel to the leader and back.
+//! Conversion of membership changes and their outcomes to and from peer messages.
 
 use super::change::{Change, ChangeOutcome};
 use crate::peer::wire;
@@ -9,7 +9,7 @@ impl From<Change> for wire::administer_request::Change {
             Change::Add { address, stays_learner } => {
                 Self::Add(wire::Add { address, stays_learner })
             }
-            // A node asks for itself at the leader: this form never travels.
+            // A joining node contacts the leader directly, so this variant is never sent.
             Change::Admit { member, .. } => {
                 Self::Add(wire::Add { address: member.peer, stays_learner: false })
             }

@@ -1,11 +1,11 @@
-//! `peers` that belong to other clusters: three nodes that were each tried alone and are then told of
-//! each other, or a data directory that was put in the wrong place.
+//! Detects and resolves cluster ID conflicts, where `peers` lists nodes of other clusters. This
+//! happens when nodes were first started separately, or when a data directory is misplaced.
 //!
-//! Such a node says so. A cluster of one does not serve either, for each of them would answer
-//! something else, until an operator says whose data stay: [`Node::join`] gives up what a node has,
-//! [`Node::keep`] goes on with it. One that has served with the same `peers` before goes on: it is
-//! the others that came later. A list that has only grown old is no mistake: who was a member once is
-//! remembered (`node.json`).
+//! Such a node raises an alarm. A single-node cluster also rejects clients, because each node would
+//! serve different data, until an operator chooses: [`Node::join`] sets the node's data aside, and
+//! [`Node::keep`] continues with it. A node that has already served with the same `peers` keeps
+//! serving, because the other nodes came later. An outdated list is not a conflict, since former
+//! members are recorded in `node.json`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,18 +24,18 @@ use crate::node::Node;
 use crate::problem::{About, Problem, listed};
 use crate::types::{Member, NodeId};
 
-/// Nodes that are started together are waited for so long before one of them serves alone.
+/// Time that a node waits for peers started at the same time before it serves alone.
 const SILENCE: Duration = Duration::from_secs(3);
-/// Who has served for so long with its `peers` is not questioned because of them any more.
+/// After serving this long with its `peers`, a node no longer stops serving because of them.
 const SETTLED: Duration = Duration::from_secs(60);
-/// Until all have answered, so that the line in the log names them.
+/// Delay of the alarm, so that all peers have responded and the log line names them.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A node of another cluster, and the address where it was not expected.
+/// An address at which a node of another cluster responded, and that node.
 type Foreign = (String, Neighbour);
 
-/// Those of the members' addresses and of `peers` where nodes of other clusters answer. `peers` that
-/// were members once do not count.
+/// Returns the member addresses and `peers` at which nodes of other clusters respond. Ignores
+/// `peers` that are former members.
 fn foreign(
     cluster: u64,
     members: &BTreeSet<String>,
@@ -53,7 +53,7 @@ fn foreign(
     answered.collect()
 }
 
-/// What speaks for a cluster when several are to become one. All nodes find the same one.
+/// Returns the key by which a cluster is recommended for a merge. All nodes compute the same order.
 fn rank(of: &Neighbour) -> impl Ord + use<> {
     (of.is_ready, of.members, of.configs, Reverse(of.cluster))
 }
@@ -62,7 +62,7 @@ fn counted(configs: u64) -> String {
     if configs == 1 { "1 configuration".to_owned() } else { format!("{configs} configurations") }
 }
 
-/// What is wrong between this node and those of other clusters, and what to do about it.
+/// Returns the alarm for a conflict with the `foreign` nodes, if there are any.
 fn describe(
     me: (&str, &Neighbour),
     foreign: &[Foreign],
@@ -117,27 +117,29 @@ fn describe(
     Some(Problem::new(what, todo))
 }
 
-/// Since when a node has served with its `peers`, for [`Inner::look_at_peers`].
+/// The time since which a node has served with its `peers`, for [`Inner::look_at_peers`].
 #[derive(Debug, Default)]
 pub(super) struct Serving(Option<Instant>);
 
 impl Inner {
-    /// Whether `peers` names anybody else.
+    /// Returns whether `peers` lists any other node.
     fn has_peers(&self) -> bool {
         self.myself.peers.iter().any(|peer| *peer != self.myself.me.peer)
     }
 
-    /// Before anybody is served: a cluster of one with new `peers` asks them first.
+    /// Blocks client requests at startup if this is a single-node cluster with changed `peers`,
+    /// until they have been checked.
     pub(crate) async fn await_peers(&self) {
         let past = self.identity.lock().await.past().cloned();
         let is_settled = past.is_none_or(|past| past.served == self.myself.peers);
-        // Raft knows the members once it has answered.
+        // Raft has loaded the membership once it responds to this call.
         if self.has_peers() && !is_settled && self.is_initialized().await {
             self.decision.set_open(self.peers.members().len() == 1);
         }
     }
 
-    /// Compares `peers` and the members with who answers there.
+    /// Checks `peers` and the member addresses for nodes of other clusters, and updates the
+    /// conflict state.
     pub(super) async fn look_at_peers(&self, serving: &mut Serving) {
         let Some(cluster) = self.peers.cluster.get().copied() else { return };
         let members = self.peers.members();
@@ -177,12 +179,12 @@ impl Inner {
         self.problems.set(About::Peers, peers, PATIENCE);
     }
 
-    /// The addresses that have to answer before this node belongs to a cluster.
+    /// Returns the addresses that must respond before this node can be part of a cluster.
     pub(crate) fn waits_for(&self) -> Vec<String> {
         if self.peers.members().is_empty() { self.hearing.silent() } else { Vec::new() }
     }
 
-    /// This node as others see it.
+    /// Returns this node's summary as its peers see it.
     pub(super) fn as_neighbour(&self) -> Neighbour {
         Neighbour {
             id: self.id,
@@ -193,7 +195,7 @@ impl Inner {
         }
     }
 
-    /// What is remembered of `peers`, with the present members.
+    /// Returns the history of `peers`, after adding and persisting the current members.
     async fn past_with(&self, members: &[(NodeId, Member, bool)]) -> KnownPeers {
         let kept = self.identity.lock().await.past().cloned();
         let peers = &self.myself.peers;
@@ -202,12 +204,12 @@ impl Inner {
             .map(|(_, member, _)| &member.peer)
             .filter(|it| peers.contains(it))
             .collect();
-        // A release that did not remember them left this directory: a list that names a member of a
-        // cluster that has removed others is taken for an old one.
+        // An earlier release kept no history. If the list names a current member and the cluster
+        // has removed others, assume that the list is outdated.
         let has_removed =
             || self.applied.store.look(|state| !state.header().cluster.retired.is_empty());
         let is_old = kept.is_none() && !are_members.is_empty() && has_removed();
-        // What that release served with its `peers`, this one does, too.
+        // Keep serving with the `peers` that the earlier release served with.
         let served = || KnownPeers { served: peers.clone(), ..KnownPeers::default() };
         let mut known = kept.clone().unwrap_or_else(served);
         known.members.extend(are_members.into_iter().cloned());
@@ -220,7 +222,8 @@ impl Inner {
         known
     }
 
-    /// From now on this node serves with its `peers`, whoever they are.
+    /// Records that this node serves with its `peers` from now on, whichever clusters they belong
+    /// to.
     async fn settle_peers(&self) {
         let mut past = self.identity.lock().await.past().cloned().unwrap_or_default();
         past.served.clone_from(&self.myself.peers);
@@ -228,13 +231,13 @@ impl Inner {
     }
 
     async fn remember(&self, past: KnownPeers) {
-        // It is tried again, and until then asked again after a restart.
+        // The write is retried later. Until it succeeds, a restart repeats the check.
         if let Err(error) = self.rewrite(|identity| identity.remember(past)).await {
             tracing::debug!(%error, "failed to save the known peers");
         }
     }
 
-    /// Changes what the data directory says of this node, durably.
+    /// Changes the node's identity and persists it.
     pub(super) async fn rewrite(
         &self,
         change: impl FnOnce(&mut Identity) -> Result<(), IdentityError> + Send + 'static,
@@ -252,7 +255,7 @@ impl Inner {
     }
 }
 
-/// Whether only its own machine can reach a `HOST:PORT`.
+/// Returns whether a `HOST:PORT` is a loopback address.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -264,18 +267,18 @@ fn refused<T>(why: impl Into<String>) -> Result<T, MembershipError> {
 }
 
 impl Node {
-    /// Whether clients may read and write here. Not while an operator has to decide whose data stay,
-    /// nor when it was decided that those of this node do not. Cheap: for each request.
+    /// Returns whether clients may read and write on this node. False during an unresolved cluster
+    /// ID conflict, and while the node is leaving its cluster. Cheap enough for every request.
     #[must_use]
     pub fn may_serve(&self) -> bool {
         self.inner.decision.may_serve()
     }
 
-    /// Goes on with what this node has, although its `peers` belong to other clusters. Says what
-    /// was done.
+    /// Resolves a cluster ID conflict by keeping this node's data. Returns a description of the
+    /// result.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`] when it cannot be kept.
+    /// [`MembershipError::Refused`] if the decision cannot be persisted.
     pub async fn keep(&self) -> Result<String, MembershipError> {
         let inner = &self.inner;
         if !inner.decision.is_open() {
@@ -302,12 +305,12 @@ impl Node {
         ))
     }
 
-    /// Makes this node a member of the cluster of the node at a peer address. If it belongs to
-    /// another one, what it has is set aside, and it is to be started anew ([`Node::starts_anew`]).
-    /// Returns the cluster and what happens.
+    /// Makes this node join the cluster of the node at a peer address. If this node belongs to
+    /// another cluster, it must be restarted ([`Node::starts_anew`]), which sets its data aside.
+    /// Returns the cluster ID and a description of the result.
     ///
     /// # Errors
-    /// [`MembershipError::Refused`] says what is in the way.
+    /// [`MembershipError::Refused`] with the reason why the node cannot join.
     pub async fn join(
         &self,
         address: &str,
@@ -330,8 +333,8 @@ impl Node {
             };
         }
         inner.may_leave(gives_up_data).await?;
-        // From here on nothing is acknowledged that would be given up, and no other node gives up
-        // its data for this one's: of two that join each other both see it.
+        // From here on, this node acknowledges no write that it would discard, and no other node
+        // can join it. If two nodes try to join each other, both notice in the check below.
         inner.decision.set_leaving(true);
         let left = match inner.cluster_at(address).await {
             Ok(again) if again == cluster => {
@@ -362,14 +365,14 @@ impl Node {
         Ok((cluster, text))
     }
 
-    /// Resolves when this node is to be stopped and started again on the same data directory.
+    /// Resolves when this node must be restarted on the same data directory.
     pub async fn starts_anew(&self) {
         self.inner.decision.anew.cancelled().await;
     }
 }
 
 impl Inner {
-    /// Whether this node was told which cluster to join and is no member of it yet.
+    /// Returns whether this node was told to join a cluster and has not joined it yet.
     pub(super) async fn seeks(&self) -> bool {
         self.identity.lock().await.target().is_some()
     }
@@ -403,7 +406,8 @@ impl Inner {
         }
     }
 
-    /// Nobody else counts on what this node has, and the operator has said that it may go.
+    /// Checks that no reachable member depends on this node, and that the operator agreed to set
+    /// its data aside.
     async fn may_leave(&self, gives_up_data: bool) -> Result<(), MembershipError> {
         let cluster = self.peers.cluster.get().copied();
         let others = self.peers.others().into_iter();

@@ -1,22 +1,22 @@
-//! Whose data stay, as far as that is decided at this node. How it comes to that is [`super::decide`].
+//! This node's state in a cluster ID conflict. [`super::decide`] detects and resolves conflicts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
-/// See the module.
+/// The flags that keep a node from serving during a cluster ID conflict.
 #[derive(Debug, Default)]
 pub(crate) struct Decision {
-    /// An operator has to decide, or it is not known yet whether one has to.
+    /// Whether an operator must decide, or `peers` has not been checked yet.
     is_open: AtomicBool,
-    /// One has decided that those of this node do not.
+    /// Whether an operator has decided to set this node's data aside.
     is_leaving: AtomicBool,
-    /// The process is to stop, and to start again.
+    /// Canceled when the node must restart.
     pub(super) anew: CancellationToken,
 }
 
 impl Decision {
-    /// Whether an operator has to decide first, or nothing was heard of `peers` yet.
+    /// Returns whether a conflict is unresolved, or `peers` has not been checked yet.
     pub(super) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Relaxed)
     }
@@ -25,7 +25,7 @@ impl Decision {
         self.is_open.store(is_open, Ordering::Relaxed);
     }
 
-    /// Whether this node gives up what it has.
+    /// Returns whether this node is leaving its cluster.
     pub(super) fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::SeqCst)
     }
@@ -34,7 +34,7 @@ impl Decision {
         self.is_leaving.store(is_leaving, Ordering::SeqCst);
     }
 
-    /// Whether this node's data are those that clients may see.
+    /// Returns whether clients may access this node's data.
     pub(crate) fn may_serve(&self) -> bool {
         !self.is_open() && !self.is_leaving()
     }

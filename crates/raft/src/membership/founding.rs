@@ -1,9 +1,9 @@
-//! Founding a cluster from a list of peers, once, without an operator.
+//! Bootstraps a cluster from the `peers` list, once and automatically.
 //!
-//! An empty node never founds alone: it asks every configured peer, and
-//! only when all of them answered, all are empty and all have the same list does the one with the
-//! lowest id initialise the cluster with all of them as voters. A peer that belongs to a cluster
-//! means: join that one.
+//! An empty node with peers never bootstraps alone. It contacts every configured peer. Only when
+//! all have responded, are empty and have the same list does the node with the lowest ID initialize
+//! the cluster, with all of them as voters. If a peer already belongs to a cluster, the node joins
+//! that cluster instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,29 +22,31 @@ use crate::problem::{About, Problem, listed};
 use crate::types::{Member, NodeId};
 
 const FOUNDING_PAUSE: Duration = Duration::from_millis(200);
-/// Nodes that are started one after the other are waited for so long before it counts as a problem.
+/// Alarm delay while waiting for peers, which may be started one after another.
 const FOUNDING_PATIENCE: Duration = Duration::from_secs(15);
-/// What does not come right by itself may be so for a moment, too, while others join and leave.
+/// Alarm delay for conditions that need an operator. They can also occur briefly while other nodes
+/// join and leave.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What one round of questions showed.
+/// The result of one round of hellos.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Round {
-    /// These peers did not answer.
+    /// These peers did not respond.
     Silent(Vec<String>),
-    /// This peer has other peers configured, or only joins.
+    /// This peer has a different `peers` list, or is join-only.
     Differs(String),
     /// This peer belongs to a cluster.
     Exists(String),
-    /// These peers belong to different clusters, and neither has more of them than the other.
+    /// These peers belong to different clusters, and no cluster has more of the peers than every
+    /// other.
     Torn(Vec<String>),
-    /// Another node has the lowest id: it founds.
+    /// This other node has the lowest ID and bootstraps the cluster.
     Other(NodeId),
-    /// This node only joins, and none of its peers belongs to a cluster yet.
+    /// This node is join-only, and none of its peers belongs to a cluster yet.
     Waits,
-    /// No member of the cluster that this node was told to join answers. One was here.
+    /// No member of the cluster to join responds. Holds the address that the operator gave.
     Seeks(String),
-    /// This node founds with these members.
+    /// This node bootstraps the cluster with these members.
     Found(BTreeMap<NodeId, Member>),
 }
 
@@ -129,7 +131,7 @@ impl Inner {
         }
     }
 
-    /// Asks all `peers`, and one more address, who is there.
+    /// Sends a hello to all other `peers`, and to the address `more`.
     async fn ask_peers(&self, more: Option<&String>) -> Vec<(String, Greeting)> {
         let all: BTreeSet<&String> = self.myself.peers.iter().chain(more).collect();
         let others = all.into_iter().filter(|peer| **peer != self.myself.me.peer);
@@ -137,7 +139,7 @@ impl Inner {
         futures_util::future::join_all(asked).await
     }
 
-    /// A member of the cluster that this node was told to join.
+    /// Looks for a member of the cluster that this node was told to join.
     async fn seek(&self, target: &Target) -> Round {
         let replies = self.ask_peers(Some(&target.address)).await;
         let is_there = |reply: &Greeting| {
@@ -184,7 +186,8 @@ impl Inner {
     }
 
     async fn found(&self, members: BTreeMap<NodeId, Member>) -> Result<(), FoundError> {
-        // Kept before anything is written to the log: a crash in between founds the same cluster.
+        // Persist the ID before writing to the log, so that a crash in between bootstraps the same
+        // cluster.
         let cluster = match self.peers.cluster.get() {
             Some(cluster) => *cluster,
             None => {
@@ -202,13 +205,13 @@ impl Inner {
                 );
                 Ok(())
             }
-            // It was founded meanwhile, by an earlier try or by a call that reached us.
+            // An earlier attempt, or a leader's call, has already initialized Raft.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(FoundError::Refused(error.to_string())),
         }
     }
 
-    /// Takes a cluster id, once, durably. Returns the one that holds.
+    /// Persists a cluster ID unless the node already has one. Returns the ID in effect.
     pub(crate) async fn join_cluster(&self, cluster: u64) -> Result<u64, IdentityError> {
         let set = move |identity: &mut Identity| match identity.cluster_id() {
             Some(_) => Ok(()),
@@ -220,12 +223,13 @@ impl Inner {
     }
 
     pub(crate) async fn is_initialized(&self) -> bool {
-        // An error means that Raft has stopped: there is nothing left to found.
+        // An error means that Raft has stopped, so there is nothing left to bootstrap.
         self.raft.is_initialized().await.unwrap_or(true)
     }
 }
 
-/// The cluster that most of the answering peers belong to; the first of them that does.
+/// Returns the first peer of the cluster to which most responding peers belong, or `Torn` in a tie.
+/// Returns `None` if no peer has a cluster.
 fn existing(replies: &[(String, Greeting)]) -> Option<Round> {
     let mut clusters: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
     for (peer, reply) in replies {
@@ -244,7 +248,7 @@ fn existing(replies: &[(String, Greeting)]) -> Option<Round> {
 }
 
 impl Myself {
-    /// What keeps this node from belonging to a cluster, and what to do about it.
+    /// Returns the alarm for a round that keeps this node from bootstrapping or joining.
     fn hindrance(&self, round: &Round) -> Option<Problem> {
         let add = format!("quorate cluster add {}", self.me.peer);
         let (what, todo) = match round {
@@ -296,7 +300,7 @@ impl Myself {
     }
 }
 
-/// What happens in each founding and joining.
+/// Logs the normal steps of bootstrapping and joining.
 fn tell(round: &Round) {
     match round {
         Round::Silent(peers) => {
@@ -316,7 +320,7 @@ fn tell(round: &Round) {
         Round::Found(members) => {
             tracing::info!(members = members.len(), "bootstrapping the cluster")
         }
-        // They are problems from the beginning.
+        // These results are reported as alarms instead.
         Round::Differs(_) | Round::Torn(_) => {}
     }
 }
@@ -346,7 +350,7 @@ mod tests {
         let exists = |peer: &str| Some(Round::Exists(peer.to_owned()));
         assert_eq!(existing(&replies(&[None, None])), None);
         assert_eq!(existing(&replies(&[None, Some(1)])), exists("n1"));
-        // One of an old list that is of another cluster by now.
+        // The first address of an outdated list now belongs to another cluster.
         assert_eq!(existing(&replies(&[Some(1), Some(2), Some(2)])), exists("n1"));
         let torn = Round::Torn(vec!["n0".to_owned(), "n1".to_owned()]);
         assert_eq!(existing(&replies(&[Some(1), Some(2)])), Some(torn));

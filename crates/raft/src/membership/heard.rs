@@ -1,4 +1,4 @@
-//! What was heard last from each address that this node says hello to: members, `peers`, callers.
+//! The last hello result of each address that this node contacts: members, `peers` and callers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,23 +10,23 @@ use tokio::time::Instant;
 use crate::peer::{wire, wrong_port};
 use crate::types::NodeId;
 
-/// A node with another secret is spoken of for so long after it called last: they call every two
-/// seconds.
+/// Time for which a caller with a different secret is reported after its last call. Nodes call
+/// every two seconds.
 const CALLS_PAUSE: Duration = Duration::from_secs(10);
-/// Callers with another secret that are known by name at a time.
+/// Maximum number of tracked callers with a different secret.
 const MAX_STRANGE: usize = 16;
 
-/// A node as it answered a hello.
+/// The summary of a node from its hello response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Neighbour {
     pub(crate) id: NodeId,
-    /// Its cluster, once that is founded.
+    /// The node's cluster ID, once it has a cluster.
     pub(crate) cluster: Option<u64>,
-    /// Members of that cluster; 0: it does not tell.
+    /// The number of members in that cluster, or 0 if not reported.
     pub(crate) members: u32,
-    /// Configurations that it has.
+    /// The number of configs on the node.
     pub(crate) configs: u64,
-    /// Whether it serves.
+    /// Whether the node is ready.
     pub(crate) is_ready: bool,
 }
 
@@ -42,42 +42,42 @@ impl From<&wire::HelloReply> for Neighbour {
     }
 }
 
-/// One address.
+/// The hello status of one address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Heard {
-    /// Who answered there last, also when nobody does any more.
+    /// The node that last responded there, retained while the address is unreachable.
     pub(crate) neighbour: Option<Neighbour>,
-    /// Whether it answered when it was asked last.
+    /// Whether the last hello succeeded.
     pub(crate) answers: bool,
-    /// Whether it refused this node's secret when it was asked last.
+    /// Whether the last hello failed because of a secret mismatch.
     pub(crate) refuses_secret: bool,
     /// Whether the last hello reached an HTTP or client gRPC port instead of a peer port.
     pub(crate) is_wrong_port: bool,
 }
 
-/// Who has another secret than this node.
+/// A caller with a different cluster secret.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stranger {
-    /// One of the addresses that this node has.
+    /// The address of a member or of one of the `peers`.
     Known(String),
-    /// Described.
+    /// A description of an unidentified caller.
     Unknown(String),
 }
 
-/// See the module.
+/// The hello status of all addresses, and the callers that failed authentication.
 #[derive(Debug, Default)]
 pub(crate) struct Hearing {
     addresses: Mutex<BTreeMap<String, Heard>>,
-    /// Who called with another secret, and when last.
+    /// The callers with a different secret, and the time of each one's last call.
     strange: Mutex<BTreeMap<Stranger, Instant>>,
-    /// When one of them was known by its name last.
+    /// The last time that a mismatch was attributed to a known address.
     named: Mutex<Option<Instant>>,
-    /// Calls that were none of a node.
+    /// The number of calls that failed peer authentication.
     pub(crate) refused: Counter,
 }
 
 impl Hearing {
-    /// Notes how a hello ended.
+    /// Records the result of a hello.
     pub(crate) fn note(&self, address: &str, reply: &Result<wire::HelloReply, tonic::Status>) {
         let mut addresses = self.addresses.lock();
         let heard = addresses.entry(address.to_owned()).or_default();
@@ -90,23 +90,23 @@ impl Hearing {
         }
     }
 
-    /// Forgets all other addresses.
+    /// Forgets all addresses except `wanted`.
     pub(crate) fn keep_only(&self, wanted: &BTreeSet<String>) {
         self.addresses.lock().retain(|address, _| wanted.contains(address));
     }
 
-    /// What was heard from an address.
+    /// Returns the status of an address.
     pub(crate) fn of(&self, address: &str) -> Heard {
         self.addresses.lock().get(address).cloned().unwrap_or_default()
     }
 
-    /// The addresses where nobody answered last.
+    /// Returns the addresses whose last hello failed.
     pub(crate) fn silent(&self) -> Vec<String> {
         let addresses = self.addresses.lock();
         addresses.iter().filter(|(_, heard)| !heard.answers).map(|(it, _)| it.clone()).collect()
     }
 
-    /// Notes a call with another secret than this node's.
+    /// Records a call with a different cluster secret.
     pub(crate) fn note_strange(&self, caller: Stranger) {
         let mut strange = self.strange.lock();
         if strange.len() < MAX_STRANGE || strange.contains_key(&caller) {
@@ -114,8 +114,9 @@ impl Hearing {
         }
     }
 
-    /// The addresses of those whose secret is another one, as they or this node have found lately. A caller
-    /// without one counts if there is no other: it is most likely one of these.
+    /// Returns the addresses with a recent secret mismatch in either direction. Unidentified
+    /// callers are returned only if no known address mismatches, because they are probably the same
+    /// nodes.
     pub(crate) fn strange(&self) -> BTreeSet<String> {
         let mut strange = self.strange.lock();
         strange.retain(|_, at| at.elapsed() < CALLS_PAUSE);
@@ -134,7 +135,7 @@ impl Hearing {
             *named = Some(Instant::now());
             return known;
         }
-        // Calls of before its secret was corrected are no other's.
+        // Unidentified calls may come from a known node, from before its secret was corrected.
         if named.is_some_and(|named| named.elapsed() < CALLS_PAUSE) {
             BTreeSet::new()
         } else {

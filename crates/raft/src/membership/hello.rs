@@ -1,8 +1,8 @@
-//! Nodes tell each other who they are: when they start, every two seconds, and when a call came
-//! too early.
+//! The hello handshake, in which nodes exchange their identities. It runs at startup, every two
+//! seconds, and when a call arrives before a handshake.
 //!
-//! A node takes no entries, snapshots or votes from a process that it has not said hello to: only
-//! then had that one the chance to refuse it.
+//! A node accepts no entries, snapshots or votes from a process until it has sent that process a
+//! hello, which gives the process the chance to reject this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,13 +25,13 @@ use crate::problem::{About, Problem};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, NodeId};
 
-/// Longest that one hello may take while the process of before is looked for.
+/// Timeout of the hello that checks whether a node's previous incarnation is still running.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(600);
-/// How often members are asked whether they are there.
+/// Interval between hellos to each member.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-/// The same while it is to be found out whether this node may serve.
+/// The shorter interval while this node may not serve because of a possible cluster ID conflict.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
-/// Before it is told again to one that does not know it.
+/// Delay of a hello that is requested ahead of schedule.
 const STRANGER_PAUSE: Duration = Duration::from_millis(50);
 
 /// The result of a hello to one address.
@@ -44,7 +44,7 @@ enum Probed {
     Absent,
 }
 
-/// Why this node must not take part, when a member of its own cluster says so.
+/// Returns the reason for rejecting this node, if the reply is a rejection from its own cluster.
 fn refusal(reply: &wire::HelloReply, cluster: u64) -> Option<String> {
     (reply.cluster_id == Some(cluster) && !reply.refused.is_empty()).then(|| reply.refused.clone())
 }
@@ -79,10 +79,11 @@ impl Inner {
         wire::Clocks { date_ms, steady_us, applied: Some(applied.0) }
     }
 
-    /// Answers a hello.
+    /// Handles a hello.
     pub(crate) async fn hello_reply(&self, request: wire::HelloRequest) -> wire::HelloReply {
         let is_founded = self.is_initialized().await;
-        // A cluster counts from its first entry: before that this node may still found it.
+        // Report the cluster ID only once the log has its first entry. Until then, this node may
+        // still bootstrap.
         let is_leaving = self.decision.is_leaving();
         let cluster_id = self.peers.cluster.get().copied().filter(|_| is_founded && !is_leaving);
         let wire::HelloRequest { node_id, member, run, feature_level, release, .. } = request;
@@ -110,10 +111,10 @@ impl Inner {
         }
     }
 
-    /// Checks a node that introduces itself, and remembers it.
+    /// Checks the identity that a node presents, and records it.
     ///
     /// # Errors
-    /// Why it must not take part, and what to do.
+    /// Returns the reason for rejecting the node, with the remedy.
     pub(crate) async fn admit(&self, who: &Introduction) -> Result<(), String> {
         if self.applied.store.is_retired(who.id) {
             return Err(format!(
@@ -130,7 +131,7 @@ impl Inner {
             Judgement::Refused(why) => Err(why),
             Judgement::After(before, address) => {
                 let limit = self.peers.round_trips.extend(LOOK_TIMEOUT, 3);
-                // Whoever has the address of the one before is not beside it.
+                // A process at the same address cannot be running next to its predecessor.
                 if let Some(address) = address.filter(|address| *address != who.member.peer)
                     && let Ok(Ok(reply)) = tokio::time::timeout(limit, self.hello(&address)).await
                     && reply.node_id == who.id
@@ -145,7 +146,7 @@ impl Inner {
         }
     }
 
-    /// A node that this leader knows to have committed entries must still have them.
+    /// Checks that a node still has the committed entries that it acknowledged to this leader.
     fn check_position(&self, who: &Introduction) -> Result<(), String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -222,7 +223,7 @@ impl Inner {
             .iter()
             .map(|(id, member, _)| self.peers.address_of(*id, &member.peer))
             .collect();
-        // If all members have moved, only the configured names lead anywhere.
+        // If all members have moved, only the configured addresses are still valid.
         addresses.extend(self.myself.peers.iter().cloned());
         addresses.append(&mut self.introductions.take_callers());
         addresses.remove(&self.myself.me.peer);

@@ -1,4 +1,5 @@
-//! What this node says of itself, and whom it has said it to. When that happens is [`super::hello`].
+//! This node's identity in handshakes, and the record of completed handshakes. [`super::hello`]
+//! schedules them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,20 +14,20 @@ use crate::peer::{Credentials, client, wire, wrong_port};
 use crate::release::{FEATURE_LEVEL, RELEASE};
 use crate::types::{LogId, Member, NodeId};
 
-/// Callers that wait to be said hello to.
+/// Maximum number of callers queued for a hello.
 const MAX_CALLERS: usize = 64;
 
-/// What this node says of itself.
+/// The identity and settings that this node presents to its peers.
 #[derive(Debug)]
 pub(crate) struct Myself {
     pub(crate) me: Member,
     /// `--peers`, sorted.
     pub(crate) peers: Vec<String>,
     pub(crate) join_only: bool,
-    /// How an operator on this machine begins a command to this node.
+    /// The command prefix that reaches this node from its host.
     pub(crate) command: String,
     pub(crate) credentials: Credentials,
-    /// The last entry that this node had at its start, in its log or in its state.
+    /// This node's last log ID at startup, from its log or its state.
     pub(crate) last: Option<LogId>,
 }
 
@@ -36,12 +37,12 @@ impl Myself {
         wire::Run { starts: run.starts, nonce: run.nonce, last: self.last.as_ref().map(id_out) }
     }
 
-    /// What an operator writes on this machine to have this node do something.
+    /// Returns the command line that runs a `cluster` subcommand against this node.
     pub(crate) fn command(&self, words: &str) -> String {
         format!("{} {words}", self.command)
     }
 
-    /// Asks who is at an address.
+    /// Sends a hello to an address.
     pub(crate) async fn hello(
         &self,
         cluster_id: Option<u64>,
@@ -114,23 +115,23 @@ pub(crate) fn introduction(
     Introduction { id, run, last, member, release, feature_level }
 }
 
-/// Whom this process has said hello to, and what came of it.
+/// The state of this process's handshakes.
 #[derive(Debug)]
 pub(crate) struct Introductions {
-    /// The processes that did not refuse this one.
+    /// The incarnation of each peer that has accepted this process.
     introduced: Mutex<BTreeMap<NodeId, Run>>,
-    /// Where those are that called and were not said hello to yet.
+    /// The addresses of callers that still need a hello.
     callers: Mutex<BTreeSet<String>>,
-    /// The members that answered last.
+    /// The members whose last hello succeeded.
     reachable: Mutex<BTreeSet<NodeId>>,
-    /// Wakes who says hello.
+    /// Wakes the task that sends hellos.
     wanted: Arc<Notify>,
-    /// Why this process must not go on as this node.
+    /// The reason why the cluster rejected this process, if it has.
     refused: watch::Sender<Option<String>>,
 }
 
 impl Introductions {
-    /// Those of a process that has just started. `wanted` is when to say hello before the next turn.
+    /// Creates the initial state. Notifying `wanted` triggers hellos ahead of schedule.
     pub(crate) fn new(wanted: Arc<Notify>) -> Self {
         Self {
             introduced: Mutex::default(),
@@ -141,17 +142,17 @@ impl Introductions {
         }
     }
 
-    /// Whether a process that calls has had the chance to refuse this node.
+    /// Returns whether a calling process has had the chance to reject this node.
     pub(crate) fn has(&self, id: NodeId, run: Option<Run>) -> bool {
         run.is_none_or(|run| self.introduced.lock().get(&id) == Some(&run))
     }
 
-    /// Has hello said soon,
+    /// Triggers a round of hellos.
     pub(crate) fn repeat(&self) {
         self.wanted.notify_one();
     }
 
-    /// to a caller at this address, too.
+    /// Triggers a round of hellos that includes a caller's address.
     pub(crate) fn repeat_to(&self, address: Option<&str>) {
         let mut callers = self.callers.lock();
         if let Some(address) = address.filter(|_| callers.len() < MAX_CALLERS) {
@@ -160,37 +161,37 @@ impl Introductions {
         self.repeat();
     }
 
-    /// Resolves when hello is to be said before the next turn.
+    /// Resolves when hellos are needed ahead of schedule.
     pub(super) fn wanted(&self) -> Notified<'_> {
         self.wanted.notified()
     }
 
-    /// The callers that wait to be said hello to, once.
+    /// Removes and returns the callers that need a hello.
     pub(super) fn take_callers(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.callers.lock())
     }
 
-    /// This process did not refuse this node.
+    /// Records that a peer's incarnation accepted this node.
     pub(super) fn has_met(&self, id: NodeId, run: Run) {
         self.introduced.lock().insert(id, run);
     }
 
-    /// These members have answered, and no others.
+    /// Replaces the set of reachable members.
     pub(super) fn have_answered(&self, members: BTreeSet<NodeId>) {
         *self.reachable.lock() = members;
     }
 
-    /// The members that answered last.
+    /// Returns the members whose last hello succeeded.
     pub(crate) fn reachable(&self) -> BTreeSet<NodeId> {
         self.reachable.lock().clone()
     }
 
-    /// Why this process must not go on as this node, as soon as it is told so.
+    /// Returns a receiver for the reason why the cluster rejected this process.
     pub(crate) fn refused(&self) -> watch::Receiver<Option<String>> {
         self.refused.subscribe()
     }
 
-    /// This process must not go on as this node.
+    /// Records that the cluster rejected this process, which stops the node.
     pub(super) fn give_up(&self, why: String) {
         tracing::error!(%why, "the cluster rejected this node");
         self.refused.send_if_modified(|refused| {

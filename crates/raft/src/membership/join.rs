@@ -1,5 +1,5 @@
-//! An empty node becomes a member: it asks, the leader adds it as a learner, and the leader's
-//! [`super::tend`] makes it a voter once it has caught up.
+//! Joining a cluster. An empty node sends a request, the leader adds it as a learner, and
+//! [`super::tend`] promotes it to voter once it has caught up.
 
 use std::time::Duration;
 
@@ -14,23 +14,23 @@ use crate::release::{FEATURE_LEVEL, RELEASE};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a cluster has not taken this node in.
+/// The reason why a join request was not accepted.
 pub(super) enum JoinObstacle {
     Refused(Problem),
-    /// Each new cluster has none until its first election.
+    /// The cluster has no leader, which is normal until its first election.
     NoLeader(Problem),
 }
 
 impl Inner {
-    /// Asks the cluster of a peer to become a member, at most one hop on from it. Returns why it
-    /// is none, if it was told so.
+    /// Requests to join a peer's cluster, following at most one redirect to the leader. Returns the
+    /// obstacle if the cluster reported one.
     pub(super) async fn ask_to_join(&self, peer: &str) -> Option<JoinObstacle> {
         let mut address = peer.to_owned();
         for _ in 0..2 {
             match self.join_at(&address).await {
                 Ok(wire::JoinReply { accepted: true, .. }) => {
                     tracing::info!("join request accepted");
-                    // The leader calls now; until it has, there is nothing to ask again.
+                    // Wait for the leader's first call before repeating the request.
                     let _founded_or_late = tokio::time::timeout(JOIN_TIMEOUT, async {
                         while !self.is_initialized().await {
                             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -77,7 +77,7 @@ impl Inner {
         Ok(asked.map_err(|_| tonic::Status::deadline_exceeded("request timed out"))??.into_inner())
     }
 
-    /// Answers an empty node.
+    /// Handles a join request from an empty node.
     pub(crate) async fn join_reply(&self, request: wire::JoinRequest) -> wire::JoinReply {
         let refused = |why| wire::JoinReply { refused: why, ..wire::JoinReply::default() };
         if self.decision.is_leaving() {

@@ -1,6 +1,7 @@
-//! What a leader does by itself: finishes a change that was cut off, follows members that moved,
-//! promotes learners that caught up, replaces a voter whose disk was lost, raises the cluster's
-//! feature level. One step at a time, each decided upon what is committed.
+//! The leader's automatic membership reconciliation. It completes interrupted changes, updates
+//! changed addresses, promotes learners that have caught up, replaces voters that lost their disk,
+//! and raises the feature level. It takes one step at a time, each based on the committed
+//! membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,24 +21,24 @@ use crate::types::{Member, NodeId, StoredMembership};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const RAISE_LIMIT: Duration = Duration::from_secs(5);
-/// What fails for so long does not come right by itself.
+/// A step that keeps failing for this long raises an alarm.
 const TRIED: Duration = Duration::from_secs(15);
 
 /// Settings of [`Inner::tend`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tending {
-    /// Replace a lost voter by the empty node at its address.
+    /// Whether to replace a lost voter with the empty node at its address.
     pub(crate) auto_replace: bool,
-    /// After so long a silence of the lost one.
+    /// Time for which the voter must be unreachable first.
     pub(crate) replace_after: Duration,
 }
 
-/// One step.
+/// One reconciliation step.
 struct Step {
     change: ChangeMembers<NodeId, Member>,
-    /// What it does, and why.
+    /// A description of the change, for the log.
     text: String,
-    /// The voter that goes for good.
+    /// The voter that the step removes permanently.
     gone: Option<NodeId>,
 }
 
@@ -48,7 +49,7 @@ impl Step {
 }
 
 impl Inner {
-    /// Runs on every node, works on the leader.
+    /// Reconciles the membership whenever this node leads. Runs on every node.
     pub(crate) async fn tend(self: Arc<Self>, settings: Tending) {
         let mut led_since: Option<Instant> = None;
         let mut leaders = self.leader.subscribe();
@@ -57,7 +58,8 @@ impl Inner {
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
-                // A new leader looks at once: a new cluster gets its feature level by that.
+                // A new leader starts immediately, so that a new cluster gets its feature level
+                // without delay.
                 changed = leaders.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
@@ -66,7 +68,7 @@ impl Inner {
                 continue;
             }
             let led_since = *led_since.get_or_insert_with(Instant::now);
-            // An operator's change goes first.
+            // An operator's change takes priority.
             let Ok(_turn) = self.changing.try_lock() else { continue };
             let members = self.stored_membership();
             let failed = match self.next_step(&members, settings, led_since).await {
@@ -80,7 +82,7 @@ impl Inner {
         }
     }
 
-    /// Says what was not done, and why.
+    /// Executes a step. Returns an error message if it failed.
     async fn make(&self, step: Step, members: &StoredMembership) -> Option<String> {
         let Step { change, text, gone } = step;
         let done = self.commit(change, false, members, text.clone()).await;
@@ -136,7 +138,8 @@ impl Inner {
         None
     }
 
-    /// A member that said from another address who it is. It is asked there once more.
+    /// Returns a step that updates a member whose reported addresses have changed, after confirming
+    /// that it responds there.
     async fn follow_moved(&self, members: &StoredMembership) -> Option<Step> {
         for (id, held) in members.membership().nodes() {
             let told = if *id == self.id {
@@ -154,7 +157,7 @@ impl Inner {
             let is_there = *id == self.id
                 || self.hello(&told.peer).await.is_ok_and(|reply| reply.node_id == *id);
             if is_there {
-                // A backup has no addresses.
+                // A membership restored from a backup has no addresses.
                 let text = if held.peer.is_empty() {
                     format!("set the address of {id:016x} to {told}")
                 } else {
@@ -175,8 +178,8 @@ impl Inner {
         })
     }
 
-    /// Only if all other voters are there and up to date: two of three are never replaced by
-    /// themselves.
+    /// Returns a step that replaces a voter, but only if all other voters are reachable and caught
+    /// up. Two of three voters are never replaced automatically.
     fn replacement(&self, old: NodeId, new: NodeId, voters: &BTreeSet<NodeId>) -> Option<Step> {
         let others_are_well = voters.iter().filter(|voter| **voter != old).all(|voter| {
             *voter == self.id || (!self.is_silent(*voter) && self.is_caught_up(*voter))
@@ -191,7 +194,8 @@ impl Inner {
         })
     }
 
-    /// The cluster's feature level: what all its members can apply. Says why it was not raised.
+    /// Raises the cluster's feature level to the highest one that all members support. Returns an
+    /// error message if that fails.
     async fn raise_level(&self, members: &StoredMembership) -> Option<String> {
         let common = self.common_level(members.membership().nodes().map(|(id, _)| *id));
         if common <= self.feature_level() {
@@ -215,12 +219,13 @@ impl Inner {
         }
     }
 
-    /// Whether the data directory was made by a release that knows who may do what.
+    /// Returns whether a release with access control created the data directory.
     pub(crate) async fn is_made_lately(&self) -> bool {
         self.identity.lock().await.made_at() >= ACCESS_LEVEL
     }
 
-    /// What all of these nodes can apply, as far as this one has met them.
+    /// Returns the highest feature level that all `nodes` support. A node without a handshake
+    /// counts as level 1.
     fn common_level(&self, nodes: impl Iterator<Item = NodeId>) -> u32 {
         let level = |id| {
             if id == self.id {
@@ -232,8 +237,8 @@ impl Inner {
         nodes.map(level).min().unwrap_or(1)
     }
 
-    /// Waits until the cluster has agreed on a feature level, unless a member is known not to be able
-    /// to apply it: a new cluster raises its level a moment after all have met.
+    /// Waits until the cluster has committed a feature level, unless a member is known not to
+    /// support it. A new cluster raises its level shortly after all handshakes complete.
     pub(crate) async fn reach_level(&self, wanted: u32, deadline: Instant) -> bool {
         let progress = &self.applied.progress;
         while self.feature_level() < wanted {
@@ -252,7 +257,7 @@ impl Inner {
         true
     }
 
-    /// What every member can apply, as the cluster has agreed; at least 1.
+    /// Returns the cluster's committed feature level, which every member supports. At least 1.
     pub(crate) fn feature_level(&self) -> u32 {
         self.applied.store.feature_level().max(1)
     }

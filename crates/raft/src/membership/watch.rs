@@ -1,5 +1,5 @@
-//! Looks for what an operator must act on among the members: nobody leads, one is silent, one has
-//! another cluster secret. What is said of it, and when, is [`crate::problem`]'s.
+//! Monitors the members for alarm conditions: no leader, an unreachable member, or a cluster secret
+//! mismatch. [`crate::problem`] raises and logs the alarms.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,19 +12,20 @@ use crate::problem::{About, Problem, listed};
 use crate::types::{Member, NodeId};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// An election takes less, and members are asked every two seconds whether they are there.
+/// Alarm delay for a missing leader. It exceeds an election and the two-second hello interval.
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// Latency must stay too high for this long before it is an alarm.
 const HIGH_LATENCY: Duration = Duration::from_secs(3);
-/// A restart takes less.
+/// Alarm delay for an unreachable member. It exceeds a restart.
 const SILENT: Duration = Duration::from_secs(15);
-/// The leader replaces a lost disk by itself after half of that, where it may.
+/// Alarm delay for a replacement node that is not a voter. Automatic replacement, if possible,
+/// takes half as long by default.
 const UNPLACED: Duration = Duration::from_secs(60);
-/// Secrets are changed node by node.
+/// Alarm delay for a secret mismatch, since secrets are rotated one node at a time.
 const STRANGE: Duration = Duration::from_secs(1);
 
-/// Why nobody leads, as far as one node can tell. `silent` do not answer it, of so many voters; at the
-/// addresses `taken` among them other nodes do.
+/// Returns the alarm for a missing leader. `silent` lists the unreachable ones among `voters`, and
+/// `taken` lists those of their addresses at which a different node responds.
 fn leaderless(silent: &[String], taken: &[String], voters: usize) -> Problem {
     if voters - silent.len() <= voters / 2 {
         let what = format!(
@@ -53,7 +54,7 @@ fn leaderless(silent: &[String], taken: &[String], voters: usize) -> Problem {
 }
 
 impl Inner {
-    /// Runs until the node stops.
+    /// Checks the alarm conditions periodically, until the node stops.
     pub(crate) async fn watch_members(self: Arc<Self>) {
         loop {
             tokio::select! {
@@ -93,12 +94,12 @@ impl Inner {
         self.problems.set(About::Leader, problem, LEADERLESS);
         let is_of_member = |about: &About| matches!(about, About::Silence(_) | About::Learner(_));
         if !leads {
-            // The leader tells of them; where there is none, that is told.
+            // Only the leader raises alarms about members. A missing leader has its own alarm.
             self.problems.leave(is_of_member);
             return;
         }
         self.watch_learners(&members);
-        // Where another node is in a member's place, that is told.
+        // An address at which a different node responds is covered by another alarm.
         let silent: BTreeMap<_, _> = silent
             .map(|(id, member, _)| (*id, self.peers.address_of(*id, &member.peer)))
             .filter(|(_, address)| !self.hearing.of(address).answers)
@@ -115,7 +116,7 @@ impl Inner {
         }
     }
 
-    /// Empty nodes at the address of a voter, whose disk is lost.
+    /// Raises alarms for learners at the address of a voter, which has probably lost its disk.
     fn watch_learners(&self, members: &[(NodeId, Member, bool)]) {
         let mut waiting = BTreeMap::new();
         for (id, member, _) in members.iter().filter(|(.., votes)| !votes) {
@@ -164,13 +165,13 @@ impl Inner {
         }
     }
 
-    /// Counts a call that is none of a node.
+    /// Counts a call that failed peer authentication.
     pub(crate) fn refuse_call(&self) {
         self.hearing.refused.inc();
     }
 
-    /// Notes a call without this node's secret. What the caller says of itself counts only if it is
-    /// one of the names that this node has.
+    /// Records a call without this node's secret. The address that the caller claims is used only
+    /// if it is a member's address or in `peers`.
     pub(crate) fn refuse_secret(&self, says: Option<&str>, from: Option<IpAddr>) {
         self.refuse_call();
         let is_known = |name: &&str| {

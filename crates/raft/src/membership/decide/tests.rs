@@ -1,4 +1,4 @@
-//! What is told of mixed-up clusters, and which of them waits for the operator.
+//! Tests of detecting cluster ID conflicts, and of the recommended remedy.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ fn names(all: &[&str]) -> Vec<String> {
     all.iter().map(ToString::to_string).collect()
 }
 
-/// Which of `a` (this cluster), `b` and `c` (another one), `d` (without one) and `e` (silent) are
-/// told of.
+/// Returns the addresses reported as conflicts. `a` is in this cluster, `b` and `c` are in another,
+/// `d` is in none, and `e` is unreachable.
 fn told(members: &[&str], peers: &[&str], once: &[&str]) -> Vec<String> {
     let there = BTreeMap::from([
         ("a", neighbour(1, 0, true)),
@@ -33,7 +33,7 @@ fn a_list_that_has_only_grown_old_is_no_mistake() {
     let all = ["a", "b", "d", "e"];
     assert_eq!(told(&["a"], &all, &[]), ["b"]);
     assert_eq!(told(&["a"], &all, &["b"]), names(&[]));
-    // Where a member is now, nobody else may be.
+    // A foreign node at a current member's address is always a conflict.
     assert_eq!(told(&["a", "b"], &all, &["b"]), ["b"]);
     assert_eq!(told(&["a", "c"], &[], &[]), ["c"]);
 }
@@ -54,10 +54,10 @@ fn all_nodes_propose_the_same_cluster() {
     assert!(text.contains("join b:1, run `q join b:1 --give-up-data`; to keep it, run `q keep`"));
     let text = advice(&many, &[few.clone(), none.clone()], true);
     assert!(text.contains("to keep this node's data, run `q keep`"), "{text}");
-    // One that serves goes before one that has more.
+    // A ready cluster ranks above one with more configs.
     let text = advice(&many, &[Neighbour { is_ready: true, ..few.clone() }, none.clone()], true);
     assert!(text.contains("to set this node's data aside and join b:1"), "{text}");
-    // With nothing to tell them apart all find the same one still.
+    // In a tie, all nodes still recommend the same cluster.
     let empty = neighbour(4, 0, false);
     let one = advice(&none, std::slice::from_ref(&empty), true);
     let other = advice(&empty, std::slice::from_ref(&none), true);

@@ -1,8 +1,9 @@
-//! Transport between nodes: one channel for entries, one for heartbeats and votes, one for bulk.
+//! The transport between nodes. Entries, control traffic (heartbeats and votes) and bulk data use
+//! separate connections.
 //!
-//! Each call carries the cluster's secret and the ids of both ends; the receiver refuses a
-//! mismatch, so that an address that moved to another node can never be taken for it.
-//! The receiving half is [`service`].
+//! Each call carries the cluster secret and the node IDs of both ends. The receiver rejects a
+//! mismatch, so that a node that took over an address is never mistaken for its predecessor.
+//! [`service`] is the receiving side.
 
 pub(crate) mod codec;
 pub(crate) mod control;
@@ -53,59 +54,61 @@ use wire::peer_client::PeerClient;
 
 /// Metadata key of the cluster's secret.
 pub(crate) const SECRET: &str = "quorate-secret";
-/// Metadata key of the sender's node id, hexadecimal.
+/// Metadata key of the sender's node ID, hexadecimal.
 pub(crate) const FROM: &str = "quorate-from";
-/// Metadata key of the node id that the sender means, hexadecimal; absent on hello.
+/// Metadata key of the recipient's node ID, hexadecimal; absent on hello.
 pub(crate) const TO: &str = "quorate-to";
 /// Metadata key of the sender's peer address, for a node that knows no members yet.
 pub(crate) const ADDRESS: &str = "quorate-address";
-/// Metadata key of the sender's run ([`Run`]); absent: release 0.1.
+/// Metadata key of the sender's incarnation ([`Run`]). Release 0.1 omits it.
 pub(crate) const RUN: &str = "quorate-run";
-/// Metadata key of the cluster id, hexadecimal; absent on hello.
+/// Metadata key of the cluster ID, hexadecimal; absent on hello.
 pub(crate) const CLUSTER: &str = "quorate-cluster";
 
-/// Refusal of who has another secret, or none.
+/// The status message for a caller with a different secret or none.
 pub(crate) const WRONG_SECRET: &str = "wrong cluster secret";
-/// Refusal of a run that has not introduced itself yet.
+/// The status message for an incarnation that has not completed a handshake. Peers of all releases
+/// match on this text.
 pub(crate) const STRANGER: &str = "say hello first";
 
-/// Largest message: one entry of the largest content (30 MiB of UTF-8) and its head.
+/// Maximum message size. It fits an entry with the largest content (30 MiB of UTF-8) and its
+/// header.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
-/// Largest command: with its head it fits a message. An entry that does not would never reach the
-/// others, and nothing after it.
+/// Maximum command size, which leaves space for the message header. A larger entry could never be
+/// replicated, and would block all later ones.
 pub const MAX_COMMAND_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
-/// HTTP/2 windows of the peer port, so that a long link stays full.
+/// HTTP/2 stream window of peer connections, large enough to saturate a high-latency link.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// See [`STREAM_WINDOW_BYTES`].
+/// HTTP/2 connection window of peer connections. See [`STREAM_WINDOW_BYTES`].
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// A silent connection is given up after interval + timeout.
+/// An unresponsive connection is closed after this interval plus the timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What this node puts on each call it makes, and the network it calls through.
+/// The identity that this node attaches to each call, and its transport settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Credentials {
     pub(crate) node_id: NodeId,
     pub(crate) run: Run,
-    /// Where the sender's peer listener is.
+    /// This node's advertised peer address.
     pub(crate) address: Arc<str>,
-    /// What the nodes share: this one shows the first, and takes all.
+    /// The cluster secrets. This node presents the first and accepts all.
     pub(crate) secrets: Arc<[String]>,
-    /// What the secret makes of a connection.
+    /// The TLS configuration, or `None` without a cluster secret.
     pub(crate) secure: Option<Secure>,
     pub(crate) host: Host,
     pub(crate) timing: Timing,
 }
 
 impl Credentials {
-    /// Whether nodes have certificates of their own.
+    /// Returns whether node certificates are configured.
     pub(crate) fn has_certificates(&self) -> bool {
         self.secure.as_ref().is_some_and(Secure::has_certificates)
     }
 }
 
-/// Adds the metadata of one call.
+/// An interceptor that adds this node's metadata to each call.
 #[derive(Debug, Clone)]
 pub(crate) struct Tag(Vec<(&'static str, MetadataValue<Ascii>)>);
 
@@ -155,8 +158,8 @@ impl Interceptor for Tag {
 /// A client of one peer.
 pub(crate) type Client = PeerClient<InterceptedService<Route, Tag>>;
 
-/// Connects to an address when first used, and again after it was lost. Names are resolved anew
-/// each time.
+/// Returns a client that connects on first use and reconnects after a failure. Each connection
+/// resolves the host name again.
 pub(crate) fn client(
     address: &str,
     credentials: &Credentials,
@@ -190,14 +193,14 @@ fn endpoint(address: &str, timing: Timing) -> Result<Endpoint, tonic::transport:
         .keep_alive_while_idle(true))
 }
 
-/// Makes openraft's connections.
+/// The factory of openraft's peer connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     pub(crate) credentials: Credentials,
     pub(crate) cluster: Arc<std::sync::OnceLock<u64>>,
     pub(crate) met: Arc<Met>,
     pub(crate) control: Arc<Control>,
-    /// Wakes who tells the members who this node is.
+    /// Wakes the task that sends hellos.
     pub(crate) introduce: Arc<Notify>,
     pub(crate) spaces: Arc<Spaces>,
     pub(crate) underway: Arc<Underway>,
@@ -240,12 +243,12 @@ impl Network {
     }
 }
 
-/// What a connection is for.
+/// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
-    /// Entries and snapshots: openraft calls again at once, so a failure is followed by a pause.
+    /// Entries and snapshots. openraft retries immediately, so the link backs off after a failure.
     Entries,
-    /// Heartbeats come at their own pace and are cut off by openraft when they take long.
+    /// Heartbeats, which have their own interval and which openraft times out.
     Heartbeats,
 }
 
@@ -254,28 +257,29 @@ enum Purpose {
 pub(crate) struct Link {
     network: Network,
     target: NodeId,
-    /// Its address as the members have it.
+    /// The peer's address in the membership.
     known: String,
-    /// The client of the address that it had last.
+    /// The cached client, with the address that it connects to.
     client: Option<(String, Client)>,
     purpose: Purpose,
-    /// Append streams of entries, or snapshots, that ended in an error since the last that did not.
+    /// The number of consecutive failed append streams or snapshot transfers.
     failures: u32,
 }
 
-/// The term that a node has promised to follow. It is asked for a pre-vote, which changes nothing and is
-/// answered with that.
+/// Returns the term of a peer's vote. Obtains it with a pre-vote request, which has no side
+/// effects.
 pub(crate) async fn promised_term(mut client: Client, asker: NodeId) -> Option<u64> {
     let question = VoteRequest::new(Vote::new_committed(0, asker), None);
     let reply = client.vote(vote_request_out(&question, true)).await.ok()?;
     Some(vote_reply_in(reply.into_inner()).ok()?.vote.leader_id.term)
 }
 
-/// Pause before an append stream is opened again: doubled for each failure in a row up to the
-/// most. openraft's own back-off does not reach a call that is refused before it reads anything.
+/// Initial backoff before reopening an append stream. It doubles with each consecutive failure, up
+/// to `LONGEST_PAUSE`. openraft's own backoff does not cover a call that is rejected before it
+/// reads any input.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// So many of them are between two attempts to send a snapshot, at most.
+/// Maximum multiplier of the backoff between snapshot attempts.
 const MOST_PAUSES: u32 = 4;
 
 fn pause_after(failures: u32) -> Duration {
@@ -327,7 +331,7 @@ impl Link {
             return Ok(client.clone());
         }
         let cluster = cluster.get().copied();
-        // An address that does not parse makes a link that never works.
+        // With an unparsable address, every use of the link fails.
         let made = client(&address, credentials, cluster, Some(self.target))
             .map_err(|error| Unreachable::from_string(&error))?;
         self.client = Some((address, made.clone()));
@@ -383,11 +387,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
     {
         Box::pin(async move {
             if self.purpose == Purpose::Entries {
-                // Heartbeats tell when there is space again.
+                // Heartbeat responses report when the peer has space again.
                 let is_full = self.network.spaces.of(self.target) == Space::Spent;
                 let pause = if is_full { LONGEST_PAUSE } else { pause_after(self.failures) };
                 tokio::time::sleep(pause).await;
-                // Until it has answered.
+                // Counts as a failure until the peer responds.
                 self.failures = self.failures.saturating_add(1);
             }
             let (ended, unanswered) = (Ended::default(), Unanswered::default());
@@ -415,7 +419,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                     Err(rpc_error(&status))
                 }
             });
-            // Known when all answers are there.
+            // Evaluated after the last response.
             let stuck = stream::once(async move { ended.error().map(Err) });
             let decoded: AppendStream<'s> = Box::pin(decoded.chain(stuck.filter_map(ready)));
             Ok(decoded)
@@ -446,7 +450,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let mut cancel = Box::pin(cancel);
-        // openraft tries ten times at once: a full disk would have the same chunks sent over and over.
+        // openraft retries ten times without delay, which would resend the same chunks to a full
+        // disk.
         let pause = pause_after(self.failures).saturating_mul(self.failures.min(MOST_PAUSES));
         tokio::select! {
             biased;

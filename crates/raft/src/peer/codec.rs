@@ -1,4 +1,4 @@
-//! Raft's messages as `peer.proto` has them, both ways.
+//! Conversion between Raft's types and the messages of `peer.proto`.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -11,7 +11,7 @@ use crate::log::{Lack, Space};
 use crate::members;
 use crate::types::{Entry, LogId, Member, Record, TypeConfig, Vote, log_id, term_of};
 
-/// A peer sent something that is not Raft.
+/// A peer message in which the named field is missing or invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("malformed peer message: missing or invalid {0}")]
 pub(crate) struct Garbled(pub(crate) &'static str);
@@ -101,7 +101,7 @@ pub(crate) fn append_in(
     })
 }
 
-/// Bytes of the contents of these entries.
+/// Returns the total payload size of the entries.
 pub(crate) fn content_bytes(entries: &[Entry]) -> usize {
     let contents = entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(Record(bytes)) => bytes.len(),

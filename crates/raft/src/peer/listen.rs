@@ -1,4 +1,4 @@
-//! The peer listener's connections, each with its place among all that this process may have.
+//! Accepts peer connections within the process's connection limit.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,12 +17,12 @@ use super::secure::{self, HANDSHAKE, Refused};
 use crate::inner::Inner;
 use crate::room::{Room, Seat, Who, accept};
 
-/// How long a connection may say nothing at first.
+/// Timeout for the first byte of a connection.
 const FIRST_BYTE: Duration = Duration::from_secs(10);
-/// Connections that are about to agree upon a key, at one time. A silent one is given up after seconds.
+/// Maximum number of concurrent TLS handshakes. An idle one times out within seconds.
 const MOST_HANDSHAKES: usize = 1024;
 
-/// Connections of other nodes, as they come. There is no end: what cannot be accepted is waited out.
+/// Returns the endless stream of accepted peer connections. Accept errors are retried.
 pub(crate) fn incoming(
     listener: TcpListener,
     room: Room,
@@ -63,12 +63,12 @@ fn accepted(listener: TcpListener, room: Room) -> impl Stream<Item = Arrival> {
 }
 
 impl Arrival {
-    /// With a secret only who has it gets further.
+    /// Authenticates the connection. If a cluster secret is configured, the peer must have it too.
     async fn secured(self, inner: Arc<Inner>) -> Option<Connection> {
         let Self { stream, from, place } = self;
         let stream = match &inner.myself.credentials.secure {
             None => {
-                // It begins so when it has a secret.
+                // A peer that starts a TLS handshake has a secret, and this node has none.
                 let mut first = [0];
                 let begun = timeout(FIRST_BYTE, stream.peek(&mut first)).await;
                 if matches!(begun, Ok(Ok(1))) && first == [HANDSHAKE] {
@@ -96,12 +96,12 @@ impl Arrival {
     }
 }
 
-/// A connection of another node.
+/// An accepted peer connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: secure::Stream,
     from: SocketAddr,
-    /// Free when the stream is closed.
+    /// The connection permit, released when the stream closes.
     _place: Seat,
 }
 

@@ -1,6 +1,6 @@
-//! How long a leader waits for the answers to what it streams to a follower. Entries that are on their
-//! way to one are not purged, so a follower whose disk hangs, and which never answers, would have the
-//! leader keep its whole log, until its own disk is full, too.
+//! Timeouts for append responses. Entries in flight to a follower cannot be purged. Without a
+//! timeout, a follower with a stalled disk would make the leader retain its whole log until its own
+//! disk is full.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,27 +15,27 @@ use tonic::Status;
 use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
-/// Longest that an answer may take after the one before it, beside the time on the way.
+/// Maximum time between two responses, excluding transmission time.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
-/// Bytes a second of the slowest link that large entries get through.
+/// The lowest bandwidth, in bytes per second, at which large entries do not time out.
 const SLOWEST_LINK: u64 = 256 << 10;
-/// How often it is looked at.
+/// Interval of the timeout check.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Requests of one stream without an answer. Clones share them.
+/// The requests in flight on one stream. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Unanswered(Arc<Mutex<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// How long each may take.
+    /// The timeout of each request.
     limits: VecDeque<Duration>,
-    /// Since when the first of them is waited for.
+    /// The time at which the wait for the oldest request started.
     since: Option<Instant>,
 }
 
 impl Unanswered {
-    /// Notes each request that is taken to be sent.
+    /// Wraps a request stream to record each request as it is sent.
     pub(super) fn count<S>(&self, requests: S) -> impl Stream<Item = S::Item> + use<S>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
@@ -49,7 +49,8 @@ impl Unanswered {
         })
     }
 
-    /// The answers, one for each request, up to one that does not come in time.
+    /// Wraps the response stream, which has one response per request. The stream ends with an error
+    /// when a response is overdue.
     pub(super) fn limit<S, T>(&self, answers: S) -> impl Stream<Item = S::Item> + use<S, T>
     where
         S: Stream<Item = Result<T, Status>> + Unpin,
@@ -107,7 +108,8 @@ mod tests {
         }
     }
 
-    /// Sends requests, lets answers come after these pauses, and gives how many came and when it ended.
+    /// Sends requests, and responds after each of the `pauses` in seconds. Returns the number of
+    /// responses, whether the stream timed out, and the elapsed time.
     async fn stream(requests: &[usize], pauses: &[u64]) -> (usize, bool, Duration) {
         let unanswered = Unanswered::default();
         let requests = stream::iter(requests.iter().map(|bytes| request(*bytes)));

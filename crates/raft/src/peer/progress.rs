@@ -1,9 +1,9 @@
-//! Requests to a follower that are not sent on, because nothing would come of them.
+//! Ends an append stream that cannot make progress.
 //!
-//! When the entries that another node needs next are purged here while they are being streamed to it,
-//! openraft 0.10.0-alpha.37 sends the same request without entries over and over: it notices that a
-//! snapshot is to be sent only between two streams. And a node that has no space refuses entries; it would
-//! be sent the same ones again and again.
+//! If the entries that a follower needs are purged during streaming, openraft 0.10.0-alpha.37
+//! repeats the same empty request forever, because it checks for the need of a snapshot only
+//! between streams. Likewise, a follower without disk space would be sent the same entries
+//! repeatedly.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -16,23 +16,24 @@ use super::RpcError;
 use super::codec::content_bytes;
 use crate::types::TypeConfig;
 
-/// The same request without entries comes once for each new commit, and never so often.
+/// Number of identical empty requests that indicates a stall. Normally, each one has a new commit
+/// index.
 const REPEATS: u32 = 3;
 
-/// Why a stream was ended here.
+/// The reason for ending a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Why {
     Circles,
     NoSpace,
 }
 
-/// Whether a stream was ended because nothing would go on.
+/// A guard that ends a stalled stream and records the reason.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Ended(Arc<OnceLock<Why>>);
 
 impl Ended {
-    /// The requests, up to those that only repeat themselves, or that have contents while there is no
-    /// space for them. What a new leader begins with has none, and gets through.
+    /// Passes requests through until they only repeat, or carry payloads while the follower has no
+    /// space. A new leader's first entry has no payload, so it still gets through.
     pub(super) fn watch<S, F>(
         &self,
         requests: S,
@@ -62,14 +63,15 @@ impl Ended {
         })
     }
 
-    /// What openraft is told after the last answer, so that it plans anew.
+    /// Returns the error to report after the last response, which makes openraft plan the
+    /// replication again.
     pub(super) fn error(&self) -> Option<RpcError> {
         self.0.get().map(|why| match why {
             Why::Circles => {
                 let text = "the entries that the follower needs were purged";
                 RpcError::Network(NetworkError::from_string(text))
             }
-            // It pauses after these.
+            // openraft backs off after an `Unreachable` error.
             Why::NoSpace => {
                 RpcError::Unreachable(Unreachable::from_string("the follower's disk is full"))
             }

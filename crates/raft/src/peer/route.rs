@@ -1,4 +1,4 @@
-//! The way of a call to a peer: a connection of the operating system, or a simulated network.
+//! The transport of a peer call: a TCP connection, or the simulated network.
 
 use std::error::Error as _;
 use std::iter::successors;
@@ -17,18 +17,18 @@ use super::secure::Refused;
 use super::{WRONG_SECRET, wrong_port};
 use crate::host::Simulation;
 
-/// Where a client sends its calls.
+/// The destination of a client's calls.
 #[derive(Debug, Clone)]
 pub(crate) enum Route {
-    /// Over TCP.
+    /// A TCP connection.
     Connection(Channel),
-    /// To an address of the simulated network.
+    /// An address in the simulated network.
     Simulated(Arc<dyn Simulation>, Arc<str>),
 }
 
 type Mapped = MapErr<ResponseFuture, fn(Error) -> StdError>;
 
-/// The error of a call that did not get through.
+/// Converts a transport error caused by a secret mismatch or a wrong port into the matching status.
 fn told(error: Error) -> StdError {
     let mut causes = successors(error.source(), |&cause| std::error::Error::source(cause));
     match causes.find_map(|cause| cause.downcast_ref::<Refused>()) {

@@ -1,6 +1,6 @@
-//! TLS between nodes that share a secret. Each derives the same pair of keys from it and takes nobody who shows
-//! another: nothing to issue or renew, and the secret is told to nobody who does not know it. Nodes may have
-//! certificates beside that, or in its place.
+//! TLS between nodes that share a cluster secret. Every node derives the same key pair from the
+//! secret and accepts only that key. No certificate needs to be issued or renewed, and the secret
+//! is never sent to a peer that lacks it. Node certificates can be used in addition or instead.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -35,14 +35,14 @@ use tonic::codegen::{BoxFuture, Service};
 use super::wrong_port;
 use crate::certificates::{self, Certificates};
 
-/// For a handshake.
+/// Timeout of a TLS handshake.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The first byte of TLS; HTTP/2 begins with a letter.
+/// The first byte of a TLS connection. Plaintext HTTP/2 starts with a letter.
 pub(super) const HANDSHAKE: u8 = 0x16;
-/// An Ed25519 key as PKCS 8 has it, up to its seed.
+/// The PKCS #8 encoding of an Ed25519 key, up to its seed.
 const KEY_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// The pair of keys of a secret, the public one as it is shown.
+/// Derives the key pair from a secret. The public key is in the form presented in the handshake.
 fn pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), Error> {
     let seed = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"peer");
     let key = PrivatePkcs8KeyDer::from([&KEY_HEAD, seed.as_ref()].concat());
@@ -54,7 +54,7 @@ fn pair(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), 
     Ok((key, public))
 }
 
-/// What the other end shows must be a key that both have.
+/// A verifier that accepts only public keys derived from this node's secrets.
 #[derive(Debug)]
 struct SharedKey {
     known: Vec<CertificateDer<'static>>,
@@ -81,7 +81,7 @@ impl SharedKey {
         verify_tls13_signature_with_raw_key(message, &key, signed, known)
     }
 
-    /// Older versions are not offered.
+    /// Returns the error for TLS 1.2, which is never offered.
     fn only_newest<T>() -> Result<T, Error> {
         Err(Error::General("peer connections require TLS 1.3".to_owned()))
     }
@@ -167,13 +167,14 @@ impl ClientCertVerifier for SharedKey {
     }
 }
 
-/// Why there is no connection.
+/// The reason why a peer connection failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    /// The other end has another secret, or none.
+    /// The peer has a different cluster secret, or none.
     #[error("cluster secret mismatch")]
     Stranger,
-    /// It shows the key of a secret where only a certificate counts: a node that has not changed yet, or nobody.
+    /// The peer presented a secret-derived key, but a certificate is required. It is either a node
+    /// that has not switched yet, or not a node.
     #[error("the peer presented no node certificate")]
     Uncertified,
     /// The address is an HTTP or client gRPC port.
@@ -183,18 +184,18 @@ pub(crate) enum Refused {
     Io(#[from] io::Error),
 }
 
-/// A connection between nodes: plain or not.
+/// A peer connection, in plaintext or over TLS.
 pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-/// See the module.
+/// The TLS configuration for peer connections.
 #[derive(Clone)]
 pub(crate) struct Secure {
     connector: TlsConnector,
     server: Arc<ServerConfig>,
     certificates: Option<Certificates>,
-    /// Whether this data directory was made by a release that knew no TLS.
+    /// Whether a release without peer TLS created this data directory.
     is_old: bool,
-    /// Once the node has started.
+    /// The store, which provides the feature level. Set once the node has started.
     store: Arc<OnceLock<Arc<Store>>>,
 }
 
@@ -205,10 +206,11 @@ impl std::fmt::Debug for Secure {
 }
 
 impl Secure {
-    /// Of secrets: the first is shown, each is taken. And of certificates, where nodes have them.
+    /// Creates the configuration from the secrets and optional node certificates. The node presents
+    /// the first secret's key and accepts all of them.
     ///
     /// # Errors
-    /// The library refuses the keys.
+    /// Fails if there is no secret, or if rustls rejects the keys.
     pub(crate) fn new(
         secrets: &[String],
         certificates: Option<Certificates>,
@@ -250,19 +252,20 @@ impl Secure {
         self.certificates.is_some()
     }
 
-    /// From then on it is known what the cluster has agreed upon.
+    /// Provides the store, from which the cluster's feature level is read.
     pub(crate) fn started(&self, store: &Arc<Store>) {
         self.store.get_or_init(|| Arc::clone(store));
     }
 
-    /// Whether some member may be of a release that knows no TLS: then a connection may be plain.
+    /// Returns whether plaintext connections are allowed, because a member may run a release
+    /// without peer TLS.
     fn may_be_plain(&self) -> bool {
         let level = self.store.get().map_or(0, |store| store.feature_level());
         let is_strict = self.certificates.as_ref().is_some_and(Certificates::is_required);
         self.is_old && level < ACCESS_LEVEL && !is_strict
     }
 
-    /// What connects to `HOST:PORT`.
+    /// Returns a connector for `HOST:PORT`.
     pub(crate) fn to(&self, address: &str) -> Dialer {
         Dialer { secure: self.clone(), address: address.into() }
     }
@@ -270,7 +273,7 @@ impl Secure {
     /// Connects to `HOST:PORT`.
     ///
     /// # Errors
-    /// [`Refused`].
+    /// [`Refused`] if the connection or the handshake fails.
     pub(crate) async fn connect(&self, address: &str) -> Result<Stream, Refused> {
         match self.shake(address).await {
             Ok(stream) => Ok(Stream::Right(Box::new(stream))),
@@ -281,8 +284,8 @@ impl Secure {
         }
     }
 
-    /// Shows the key of the secret, and a certificate where that is refused: for each connection anew, since the
-    /// other end may say only later that it refuses a certificate.
+    /// Presents the secret's key, and falls back to the certificate if the key is rejected. The
+    /// choice is not cached, because a peer may reject a certificate only after the handshake.
     async fn shake(&self, address: &str) -> io::Result<TlsStream<TcpStream>> {
         let by_secret = || shake(&self.connector, address);
         let Some(own) = &self.certificates else { return by_secret().await };
@@ -296,10 +299,10 @@ impl Secure {
         }
     }
 
-    /// Takes a connection in.
+    /// Performs the server side of the handshake.
     ///
     /// # Errors
-    /// [`Refused`].
+    /// [`Refused`] if the peer fails authentication or the handshake times out.
     pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Stream, Refused> {
         let shaken = async {
             let mut first = [0];
@@ -316,7 +319,7 @@ impl Secure {
             };
             match hello.into_stream(config).await {
                 Ok(stream) => Ok(Stream::Right(Box::new(stream.into()))),
-                // It is told, and comes with its certificate if it has one.
+                // The peer receives an alert, and retries with its certificate if it has one.
                 Err(error) if is_late && is_strange(&error) => Err(Refused::Uncertified),
                 Err(error) => Err(error.into()),
             }
@@ -329,7 +332,7 @@ impl Secure {
     }
 }
 
-/// Agrees upon keys at an address.
+/// Connects to an address and performs the TLS handshake.
 async fn shake(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<TcpStream>> {
     let stream = dial(address).await?;
     let name = certificates::name().map_err(io::Error::other)?;
@@ -342,12 +345,12 @@ async fn dial(address: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Whether TLS itself found a fault: connections break off for other reasons, too.
+/// Returns whether the error comes from the TLS protocol rather than from the connection.
 fn is_strange(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Error>())
 }
 
-/// Makes connections to one address for gRPC.
+/// A gRPC connector for one address.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialer {
     secure: Secure,

@@ -1,4 +1,4 @@
-//! The receiving half of the transport: checks who calls, then hands the call to Raft.
+//! The receiving side of the peer transport. It authenticates each call and passes it to Raft.
 
 use std::future::ready;
 use std::net::IpAddr;
@@ -26,13 +26,13 @@ use crate::met::Run;
 use crate::pending::NotTaken;
 use crate::types::{NodeId, TypeConfig};
 
-/// Refusals waiting to be sent to one follower.
+/// Maximum number of rejections queued for one follower.
 const REFUSALS_QUEUED: usize = quorate_core::kind::origin::MAX_REPLIES;
 
-/// A disk that has been at one batch for so long gets no more entries. A leader sends them again when it
-/// has waited for longer (`peer/patience.rs`), and they must not pile up here.
+/// Entries are rejected when the disk has spent this long on one batch. The leader resends them
+/// after its longer timeout (`peer/patience.rs`), and they must not pile up here.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
-/// After so long not even heartbeats are taken, which wait for the disk like all others.
+/// After a stall this long, heartbeats are rejected too, because they also wait for the disk.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(60);
 const HANGS: &str = "the follower's disk is unresponsive";
 
@@ -47,7 +47,7 @@ fn hex(metadata: &MetadataMap, key: &str) -> Option<u64> {
     u64::from_str_radix(metadata.get(key)?.to_str().ok()?, 16).ok()
 }
 
-/// Who calls: as it says itself, and from where.
+/// A caller's metadata and source IP address.
 #[derive(Clone, Copy)]
 struct Caller<'a> {
     metadata: &'a MetadataMap,
@@ -60,7 +60,7 @@ impl<'a> Caller<'a> {
         Self { metadata: request.metadata(), ip }
     }
 
-    /// Where it says that its own listener is.
+    /// Returns the peer address that the caller claims.
     fn address(self) -> Option<&'a str> {
         self.metadata.get(ADDRESS)?.to_str().ok()
     }
@@ -91,9 +91,9 @@ impl PeerService {
         Ok(from)
     }
 
-    /// Checks that a call of Raft comes from this node's cluster and means this node. A node that
-    /// belongs to none takes the cluster of the first caller that knows its id: only a node that
-    /// met it in founding, or was told to add it, does.
+    /// Checks that a Raft call comes from this node's cluster and is addressed to this node. A node
+    /// without a cluster adopts that of the first caller that knows its node ID. Only a node that
+    /// contacted it during bootstrap, or was told to add it, knows the ID.
     async fn check_member(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let (from, metadata) = (self.check_recipient(caller)?, caller.metadata);
         let theirs = hex(metadata, CLUSTER)
@@ -116,7 +116,8 @@ impl PeerService {
         Ok(from)
     }
 
-    /// The same for what commits this node to something: entries, snapshots, votes.
+    /// Like `check_member`, but also requires a completed handshake. Used for calls that bind this
+    /// node: entries, snapshots and votes.
     async fn check_caller(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_member(caller).await?;
         if self.0.introductions.has(from, run_of(caller.metadata)) {
@@ -175,14 +176,16 @@ impl wire::peer_server::Peer for PeerService {
         let refusal = Arc::new(OnceLock::new());
         let refuse = Arc::clone(&refusal);
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
-            // An error is the leader closing the stream or a broken link: it will open another.
+            // An error means that the leader closed the stream or the link broke. The leader opens
+            // another.
             let request = append_in(request.ok()?)
                 .inspect_err(|error| tracing::warn!(%error, "closing the append stream after a malformed request"))
                 .ok()?;
             let term = request.vote.leader_id.term;
             inner.called.note(term, request.leader_commit.map(|id| id.index));
             let bytes = content_bytes(&request.entries);
-            // Raft is not told of what cannot be written: it could answer nothing else before that is.
+            // Keep unwritable entries away from Raft, which could not respond to anything else
+            // until they were written.
             let refused = if bytes == 0 {
                 None
             } else if inner.log.busy_for() >= STUCK_AFTER {
@@ -204,7 +207,7 @@ impl wire::peer_server::Peer for PeerService {
                 .map(|answer| append_reply_out(&answer, (inner.log.space(), inner.log.lack())))
                 .map_err(stopped)
         });
-        // Known when all others are answered.
+        // Evaluated after the last response.
         let refusal = stream::once(async move { refusal.get().cloned().map(Err) });
         Ok(Response::new(Box::pin(answers.chain(refusal.filter_map(ready)))))
     }
@@ -298,7 +301,7 @@ impl wire::peer_server::Peer for PeerService {
     }
 }
 
-/// Offers what a follower sends to this node's Raft, until the stream ends.
+/// Submits a follower's forwarded proposals to this node's Raft, until the stream ends.
 async fn take_proposals(
     inner: Arc<Inner>,
     origin: NodeId,
@@ -317,7 +320,8 @@ async fn take_proposals(
             let refusals = refusals.clone();
             let refuse = move |why: wire::Refusal| {
                 let refused = vec![wire::Refused { sequence, why: why.into() }];
-                // A full queue: the follower is slower than its refusals, and its deadline tells.
+                // If the queue is full, the follower is reading too slowly. Its deadline then ends
+                // the proposal.
                 drop(refusals.try_send(wire::ForwardReply { refused }));
             };
             if decode_proposal(command.clone()).is_err() {

@@ -1,6 +1,6 @@
-//! A snapshot on its way to another node: its file goes in parts, each a call of its own, so that a
-//! transfer that breaks off goes on from what the other node has. There is no limit for the whole, only
-//! for the time without progress.
+//! Snapshot transfer to another node. Each chunk is a separate call, so an interrupted transfer
+//! resumes from the bytes that the peer has. Only the time without progress is limited, not the
+//! total duration.
 
 mod install;
 pub(crate) mod receiver;
@@ -29,14 +29,14 @@ use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
 type Failure = StreamingError<TypeConfig>;
 
-/// Read at one time to compare files.
+/// Size of each read when computing the checksum of a file prefix.
 const COMPARED_BYTES: usize = 1 << 20;
 
 fn network(error: impl ToString) -> Failure {
     StreamingError::Network(NetworkError::from_string(error))
 }
 
-/// What a peer is told of a snapshot before its bytes.
+/// Returns the snapshot metadata that is sent ahead of the data.
 fn head_out(vote: &Vote, snapshot: &RaftSnapshot) -> wire::SnapshotHead {
     wire::SnapshotHead {
         vote: Some(vote_out(vote)),
@@ -54,22 +54,22 @@ fn meta_in(head: &wire::SnapshotHead) -> Result<SnapshotMeta, Garbled> {
     })
 }
 
-/// The beginning of a file.
+/// The length and checksum of a file prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Prefix {
     bytes: u64,
-    /// CRC-32C of these.
+    /// The CRC-32C of the prefix.
     checksum: u32,
 }
 
 impl Prefix {
-    /// With what follows.
+    /// Returns the prefix extended by `next`.
     fn and(self, next: &[u8]) -> Self {
         let checksum = crc32c::crc32c_append(self.checksum, next);
         Self { bytes: self.bytes + next.len() as u64, checksum }
     }
 
-    /// Of the same file, up to there or to its end. Blocking.
+    /// Extends the prefix by reading `file` up to offset `end` or its end. Blocking.
     fn up_to(mut self, file: &File, end: u64) -> io::Result<Self> {
         while self.bytes < end {
             let left = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
@@ -98,7 +98,7 @@ pub(super) async fn send(
     let sending = async {
         let hold = link.network.underway.begin(link.target, index, head.size_bytes);
         let path = snapshot.snapshot.path().to_owned();
-        // Whole until the end, whatever becomes of its name.
+        // The open file stays intact until the transfer ends, even if the snapshot is discarded.
         let file = Arc::new(host.blocking(move || removal::open(&path)).await??);
         let mut sender = Sender::new(&host, Arc::clone(&file), head.clone(), &hold);
         match sender.run(|message| put(link, message)).await {
@@ -132,7 +132,7 @@ pub(super) async fn send(
     Ok(SnapshotResponse::new(vote))
 }
 
-/// Sends one part to where the peer is now.
+/// Sends one chunk to the peer's current address.
 fn put(link: &mut Link, message: wire::SnapshotPut) -> Put {
     let (client, introduce) = (link.client(), Arc::clone(&link.network.introduce));
     async move {

@@ -1,4 +1,4 @@
-//! The messages and services of `peer.proto`, as they are generated.
+//! The generated messages and services of `peer.proto`.
 
 #![expect(unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from peer.proto")]
 #![expect(clippy::allow_attributes, clippy::allow_attributes_without_reason, reason = "generated")]

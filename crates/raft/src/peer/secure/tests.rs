@@ -1,4 +1,4 @@
-//! Who meets whom, by which secrets and certificates.
+//! Tests of peer authentication with secrets and certificates.
 
 use std::path::Path;
 use std::pin::pin;
@@ -16,7 +16,7 @@ fn secure(secrets: &str) -> Secure {
     Secure::new(&secrets, None, false).unwrap()
 }
 
-/// How both ends see a connection.
+/// Connects two nodes, and returns the client's and the server's result.
 async fn meet(
     dials: &Secure,
     listens: &Secure,
@@ -107,7 +107,7 @@ fn a_certificate_must_be_that_of_a_node() {
     }
 }
 
-/// Whether one end reaches the other, which may refuse its first attempt.
+/// Returns whether `dials` can connect to `listens`, which may reject the first attempt.
 async fn reaches(dials: &Secure, listens: &Secure) -> bool {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -146,7 +146,7 @@ async fn certificates_take_the_place_of_the_secret_in_steps() {
         (None, Some(true), false),
     ] {
         let (first, second) = (with(one), with(other));
-        // What was taken is remembered.
+        // Repeat, because a later connection must have the same result.
         for _ in 0..2 {
             assert_eq!(reaches(&first, &second).await, meets, "{one:?} {other:?}");
             assert_eq!(reaches(&second, &first).await, meets, "{other:?} {one:?}");

@@ -1,4 +1,4 @@
-//! A snapshot that has come in parts, from the first word of it to its installation.
+//! Handles the chunks of an incoming snapshot, and installs it when it is complete.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::peer::codec::vote_out;
 use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, Vote};
 
-/// Longest that a sender waits for one answer while the snapshot is installed; it asks again.
+/// Maximum time that a response waits for the installation. The sender then polls again.
 const WAIT: Duration = Duration::from_secs(5);
 
 fn answer(held: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
@@ -23,7 +23,7 @@ fn answer(held: Prefix, vote: Option<Vote>) -> wire::SnapshotHeld {
 }
 
 impl Inner {
-    /// Takes in what another node says of a snapshot that it sends.
+    /// Handles one message of a snapshot transfer.
     pub(crate) async fn take_snapshot_part(
         self: &Arc<Self>,
         put: wire::SnapshotPut,
@@ -39,7 +39,8 @@ impl Inner {
             Next::Held(held) => return Ok(answer(held, None)),
             Next::Await(whole) => whole,
             Next::Install(tell, whole) => {
-                // Beside this call: its sender may give it up and ask again.
+                // Install in a separate task, because the sender may cancel this call and poll
+                // again.
                 let (inner, SentPart { vote, meta, .. }) = (Arc::clone(self), message);
                 let install = async move {
                     let installed = inner.install_received(vote, meta);

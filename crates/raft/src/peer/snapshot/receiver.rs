@@ -1,6 +1,6 @@
-//! The receiving half: the parts of one snapshot at a time become a file, which outlives a broken link and
-//! a restart of this process. It is verified as a whole before it is installed, and removed when nobody
-//! has gone on with it for an hour.
+//! The receiving side of a snapshot transfer. It assembles one snapshot at a time in a file that
+//! survives broken connections and restarts. The complete file is verified before it is installed,
+//! and a partial file is deleted after an hour without activity.
 
 use std::fs::File;
 use std::io;
@@ -21,13 +21,13 @@ use crate::peer::codec::{Garbled, vote_in};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, SnapshotMeta, Vote};
 
-/// How long what has come is kept for a sender that does not return.
+/// Time for which a partial file is retained without activity.
 const KEPT: Duration = Duration::from_hours(1);
 
-/// How an installation ended: this node's vote, or why it was not.
+/// The result of an installation, once it has finished: this node's vote, or the error.
 type Installed = Option<Result<Vote, Status>>;
 
-/// What this node is receiving.
+/// The receiver of this node's incoming snapshot.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     path: PathBuf,
@@ -37,24 +37,24 @@ pub(crate) struct Receiver {
 #[derive(Debug)]
 struct Receiving {
     arrived: Arrived,
-    /// When a sender last said something of it, or this process started.
+    /// The time of the last message from a sender, or of process startup.
     touched: Instant,
 }
 
 #[derive(Debug)]
 enum Arrived {
-    /// What an earlier process left, if anything.
+    /// The file is not open. An earlier process may have left one.
     Unread,
     Partial(Partial),
     Whole(Installing),
 }
 
-/// The beginning of a snapshot's file.
+/// A partially received snapshot file.
 #[derive(Debug)]
 struct Partial {
     file: File,
     held: Prefix,
-    /// Of the latest leader that sent something.
+    /// The term of the latest leader that sent a message.
     term: u64,
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Installing {
     pub(super) outcome: watch::Receiver<Installed>,
 }
 
-/// What a sender says.
+/// A decoded message of a snapshot transfer.
 #[derive(Debug, Clone)]
 pub(super) struct SentPart {
     pub(super) vote: Vote,
@@ -78,14 +78,14 @@ pub(super) struct SentPart {
     bytes: Bytes,
 }
 
-/// What is to be done about it.
+/// The next step after a message.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// Nothing: so much is there.
+    /// Respond with the prefix received so far.
     Held(Prefix),
-    /// It is whole: to be installed.
+    /// Install the snapshot, which is complete.
     Install(watch::Sender<Installed>, Installing),
-    /// That is under way.
+    /// Wait for the installation in progress.
     Await(Installing),
 }
 
@@ -108,7 +108,7 @@ impl Partial {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.held.bytes)?;
-        // Written back as it comes, so that the last sync is short.
+        // Flush each chunk, so that the final sync is short.
         self.file.sync_data()?;
         self.held = self.held.and(bytes);
         crash::point("install-chunk-written");
@@ -157,9 +157,9 @@ impl Receiver {
         Self { path: dir.partial(), slot: Mutex::new(slot) }
     }
 
-    /// Blocking.
+    /// Stores a message's chunk, if any, and returns the next step. Blocking.
     pub(super) fn take(&self, message: &SentPart) -> Result<Next, Status> {
-        // A part that its sender has given up may still be on its way to the disk.
+        // A chunk that the sender has timed out may still be being written.
         let slot = self.slot.try_lock();
         let mut slot =
             slot.ok_or_else(|| Status::unavailable("another snapshot chunk is being written"))?;
@@ -188,13 +188,14 @@ impl Receiver {
         if let Some(offset) = message.offset.filter(|_| !message.bytes.is_empty()) {
             let taken = partial.take(&self.path, offset, message);
             if taken.as_ref().is_err_and(is_disk_full) && partial.held.bytes > 0 {
-                // The log needs the room more.
+                // Free the space for the log, which needs it more.
                 discard(&self.path).map_err(|error| refused(&error))?;
             }
             taken.map_err(|error| refused(&error))?;
         }
         let held = partial.held;
-        // The end is told apart from the last part: by then the sender knows that this is its file.
+        // The end is a separate message, sent after the sender has verified the checksum of all
+        // chunks.
         let is_end = message.bytes.is_empty() && message.offset == Some(message.size_bytes);
         if !is_end || held.bytes != message.size_bytes {
             slot.arrived = Arrived::Partial(partial);
@@ -207,7 +208,7 @@ impl Receiver {
         Ok(Next::Install(tell, whole))
     }
 
-    /// The sender of this knows how it ended.
+    /// Forgets an installation whose result the sender has received.
     pub(super) fn end(&self, ended: &Installing) {
         let mut slot = self.slot.lock();
         if let Arrived::Whole(whole) = &slot.arrived
@@ -217,12 +218,12 @@ impl Receiver {
         }
     }
 
-    /// Whether there may be something that nobody has gone on with.
+    /// Returns whether an abandoned partial file may exist.
     pub(crate) fn is_left(&self) -> bool {
         self.slot.try_lock().is_some_and(|slot| slot.is_left())
     }
 
-    /// Removes it. Blocking.
+    /// Deletes an abandoned partial file. Blocking.
     pub(crate) fn sweep(&self) {
         let mut slot = self.slot.lock();
         if !slot.is_left() {

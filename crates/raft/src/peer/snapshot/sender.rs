@@ -1,4 +1,5 @@
-//! The sending half: one part at a time, each from where the peer says it is.
+//! The sending side of a snapshot transfer. It sends one chunk at a time, from the offset that the
+//! peer reports.
 
 use std::fs::File;
 use std::io;
@@ -16,20 +17,21 @@ use crate::host::Host;
 use crate::peer::codec::vote_in;
 use crate::types::Vote;
 
-/// The peer's answer to one part.
+/// The peer's pending response to one chunk.
 pub(super) type Put = BoxFuture<'static, Result<wire::SnapshotHeld, Status>>;
 
-/// Bytes of the first part, and of any at least and at most. A part is as long as the link takes about a
-/// second for: a slow one has other calls to carry as well.
+/// The initial, minimum and maximum chunk sizes. The size adapts so that a chunk takes up to about
+/// a second, because a slow link must also carry other calls.
 const FIRST_BYTES: usize = 128 << 10;
 const LEAST_BYTES: usize = 16 << 10;
 const MOST_BYTES: usize = 4 << 20;
-/// Parts that took less become longer, and those that took more become shorter.
+/// The chunk size doubles after a call faster than `QUICK`, and halves after one slower than
+/// `SLOW`.
 const QUICK: Duration = Duration::from_millis(250);
 const SLOW: Duration = Duration::from_secs(1);
-/// Longest that one part may take.
+/// Timeout of one chunk.
 const PART_LIMIT: Duration = Duration::from_secs(30);
-/// Pause before a part is sent again, doubled each time up to the longest.
+/// Initial backoff before resending a chunk. It doubles up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// Bounds of the pause after the peer reports a full disk. The pause is normally the shortest,
@@ -39,15 +41,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const MIN_FULL_PAUSE: Duration = Duration::from_millis(250);
 const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 
-/// One transfer.
+/// The state of one outgoing transfer.
 pub(super) struct Sender<'a> {
     host: &'a Host,
     file: Arc<File>,
     head: wire::SnapshotHead,
     hold: &'a Hold,
-    /// What the peer has of this file, as far as is known.
+    /// The prefix of this file that the peer is believed to have.
     held: Prefix,
-    /// Whether it said so after the last call that failed.
+    /// Whether the peer has confirmed `held` since the last failed call.
     is_sure: bool,
     part_bytes: usize,
 }
@@ -63,12 +65,12 @@ impl<'a> Sender<'a> {
         Self { host, file, head, hold, held, is_sure, part_bytes }
     }
 
-    /// Sends all of it and waits until it is installed: the peer's vote. Gives up after [`PATIENCE`]
-    /// without progress, and when the peer takes longer than that to install it.
+    /// Sends the snapshot, waits until it is installed, and returns the peer's vote. Fails after
+    /// [`PATIENCE`] without progress, which also limits the installation.
     ///
     /// # Errors
-    /// `Unimplemented` by a peer that knows no parts. Any other: it came to a stop, or what the peer had
-    /// in the end was not whole.
+    /// `Unimplemented` if the peer does not support chunked transfers. Any other status means that
+    /// the transfer stalled or the received file was corrupt.
     pub(super) async fn run(
         &mut self,
         mut put: impl FnMut(wire::SnapshotPut) -> Put,
@@ -127,8 +129,8 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// The next message, and what the peer has after it: a question when that is not known now, the next
-    /// part, or the end.
+    /// Returns the next message and the prefix that the peer should have afterward. The message is
+    /// a query if the peer's prefix is unconfirmed, and otherwise the next chunk or the end marker.
     async fn next(&self) -> io::Result<(wire::SnapshotPut, Prefix)> {
         let head = Some(self.head.clone());
         if !self.is_sure {
@@ -141,7 +143,7 @@ impl<'a> Sender<'a> {
         Ok((wire::SnapshotPut { head, offset: Some(held.bytes), bytes }, after))
     }
 
-    /// Goes on from what the peer has, if that is the beginning of this file.
+    /// Resumes from the peer's prefix if it matches this file, and otherwise restarts.
     async fn note(&mut self, told: &wire::SnapshotHeld, expected: Prefix) -> io::Result<()> {
         let told = Prefix { bytes: told.bytes, checksum: told.checksum };
         let is_same = told == expected || {
@@ -166,7 +168,7 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// Whether the same question would get the same answer.
+/// Returns whether a retry would fail in the same way.
 const fn is_final(code: Code) -> bool {
     matches!(code, Code::Unimplemented | Code::DataLoss | Code::InvalidArgument)
 }

@@ -1,5 +1,5 @@
-//! A snapshot in one call, from its first byte to its last: as releases before feature level 6 send and
-//! take it.
+//! The legacy snapshot transfer in a single streaming call, used by releases before feature level
+//! 6.
 
 use std::fs::File;
 use std::io;
@@ -21,14 +21,15 @@ use crate::peer::codec::vote_in;
 use crate::snapshot::{Incoming, RaftSnapshot, SnapshotDir};
 use crate::types::Vote;
 
-/// Each must arrive within ten seconds of the one before: also over a slow link.
+/// Small enough for each chunk to arrive within ten seconds of the previous one, even over a slow
+/// link.
 const CHUNK_BYTES: usize = 128 << 10;
 /// Chunks read ahead of the network.
 const CHUNKS_AHEAD: usize = 4;
-/// Longest that a sender may be silent.
+/// Timeout for receiving the next chunk.
 const CHUNK_DEADLINE: Duration = Duration::from_mins(1);
 
-/// Sends a snapshot and waits until the peer has installed it. The peer's vote.
+/// Sends a snapshot, waits until the peer has installed it, and returns the peer's vote.
 pub(super) async fn send(
     mut client: Client,
     host: &Host,
@@ -42,7 +43,7 @@ pub(super) async fn send(
     tokio::pin!(answer);
     let reply = tokio::select! {
         biased;
-        // It refused.
+        // An early response is a rejection.
         reply = &mut answer => reply?,
         read = reading => {
             read?;
@@ -66,7 +67,7 @@ async fn read_file(
     loop {
         match timeout(PATIENCE, parts.send(wire::SnapshotPart { part: Some(part) })).await {
             Ok(Ok(())) => hold.moved(),
-            // The peer refused or went away; the call itself says why.
+            // The peer rejected the call or disconnected. The call's result has the reason.
             Ok(Err(_)) => return Ok(()),
             Err(_) => return Err(Status::deadline_exceeded("timed out sending a snapshot chunk")),
         }
@@ -80,7 +81,7 @@ async fn read_file(
     }
 }
 
-/// Receives a snapshot into a file of its own. What came is verified when it is installed.
+/// Receives a snapshot into a temporary file and verifies it.
 pub(in crate::peer) async fn receive(
     mut parts: tonic::Streaming<wire::SnapshotPart>,
     host: &Host,

@@ -1,4 +1,4 @@
-//! Both halves with a link between them that is slow and breaks.
+//! Tests of the snapshot sender and receiver over a slow, unreliable link.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +28,7 @@ fn vote() -> Vote {
     Vote { leader_id: RaftLeaderId::new(3, 1), committed: true }
 }
 
-/// Bytes that do not get smaller.
+/// Returns incompressible bytes.
 fn noise(mut seed: u64, count: usize) -> Bytes {
     let next = || {
         seed ^= seed << 13;
@@ -39,7 +39,7 @@ fn noise(mut seed: u64, count: usize) -> Bytes {
     std::iter::repeat_with(next).flatten().take(count).collect()
 }
 
-/// A snapshot of about 1 MiB, at this index.
+/// Builds a snapshot of about 1 MiB at this index.
 fn snapshot(dir: &SnapshotDir, index: u64) -> RaftSnapshot {
     let store = Store::default();
     for number in 0..4_u64 {
@@ -71,14 +71,14 @@ fn directory() -> (TempDir, Arc<SnapshotDir>) {
     (home, Arc::new(dir))
 }
 
-/// A node that gets snapshots over a bad link.
+/// A node that receives snapshots over an unreliable link.
 struct Peer {
     home: TempDir,
     dir: Arc<SnapshotDir>,
     receiver: Mutex<Arc<Receiver>>,
     calls: AtomicU64,
     carried: AtomicU64,
-    /// How long each call takes.
+    /// The duration of each call.
     takes: Duration,
 }
 
@@ -94,7 +94,7 @@ impl Peer {
         *self.receiver.lock() = Arc::new(Receiver::new(&self.dir));
     }
 
-    /// Answers one call; before and after it `breaks` says whether the link is broken.
+    /// Handles one call. `breaks` returns whether the request and the response are lost.
     async fn answer(
         self: Arc<Self>,
         message: wire::SnapshotPut,
@@ -142,12 +142,12 @@ impl Peer {
         sender.run(|message| Arc::clone(self).answer(message, breaks).boxed()).await
     }
 
-    /// Bytes that came since this was asked last.
+    /// Returns the bytes received since the last call.
     fn carried(&self) -> u64 {
         self.carried.swap(0, Ordering::Relaxed)
     }
 
-    /// Names of all files.
+    /// Returns the names of all files.
     fn files(&self) -> Vec<String> {
         removal::clear(self.home.path(), &mut || Ok(())).unwrap();
         let entries = std::fs::read_dir(self.home.path()).unwrap();
@@ -176,7 +176,7 @@ async fn what_came_outlives_the_process_and_is_used_for_the_same_file_alone() {
     let (first, second) = (snapshot(&leader, 5), snapshot(&leader, 6));
     let size = first.snapshot.size_bytes();
     let peer = Peer::new(Duration::ZERO);
-    // After 128, 256 and 512 KiB.
+    // The link breaks after chunks of 128, 256 and 512 KiB.
     let is_cut = |call| [call > 3, false];
     peer.get(&first, is_cut).await.unwrap_err();
     let carried = peer.carried();
@@ -200,7 +200,7 @@ async fn a_file_that_is_not_whole_is_never_installed_and_does_not_stay() {
     let snapshot = snapshot(&leader, 5);
     let peer = Peer::new(Duration::ZERO);
     peer.get(&snapshot, |call| [call > 2, false]).await.unwrap_err();
-    // The disk turns a bit of what was read and written already.
+    // Flip a bit in the data that was already received and written.
     let path = peer.dir.partial();
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[1000] ^= 1;

@@ -1,5 +1,5 @@
-//! The snapshots that this node is sending. The log behind them stays: without it whoever has installed
-//! one would need the next at once.
+//! Tracks outgoing snapshot transfers and retains the log after each snapshot. Otherwise, a peer
+//! that installs one would immediately need another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,57 +11,61 @@ use tokio::time::Instant;
 
 use crate::types::{LogIndex, NodeId};
 
-/// Longest that a transfer counts as one without progress.
+/// Maximum time that a transfer may go without progress.
 pub(super) const PATIENCE: Duration = Duration::from_mins(10);
-/// The log stays for so long after the end: until Raft sends it, or the snapshot once more.
+/// Time for which the log is retained after a transfer, until Raft sends the entries or another
+/// snapshot.
 const AFTERWARDS: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The outgoing snapshot transfers.
 #[derive(Debug, Default)]
 pub(crate) struct Underway(Mutex<Transfers>);
 
 #[derive(Debug, Default)]
 struct Transfers {
     by_node: BTreeMap<NodeId, Transfer>,
-    /// The last entry that was given up to be purged.
+    /// The last index released for purging.
     purged: LogIndex,
 }
 
 #[derive(Debug)]
 struct Transfer {
     sent: Arc<Sent>,
-    /// When its hold was found to be gone.
+    /// The time at which the transfer's hold was found dropped.
     ended: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Sent {
-    /// Of the last entry that it includes.
+    /// The index of the snapshot's last entry.
     index: LogIndex,
     size_bytes: u64,
     is_outrun: AtomicBool,
-    /// When the peer took a part last: one that takes none has no log kept for it.
+    /// The time at which the peer last accepted a chunk. No log is retained for a peer that accepts
+    /// none.
     moved: Mutex<Option<Instant>>,
 }
 
-/// Keeps the log behind one snapshot while the peer takes it, and for a moment after this is dropped.
+/// A guard that retains the log after a snapshot during its transfer, and briefly after being
+/// dropped.
 #[derive(Debug)]
 pub(super) struct Hold(Arc<Sent>);
 
 impl Hold {
-    /// The peer has taken a part.
+    /// Records that the peer accepted a chunk.
     pub(super) fn moved(&self) {
         self.0.moved.lock().replace(Instant::now());
     }
 
-    /// Whether the log was purged all the same: this snapshot is of no use any more.
+    /// Returns whether the log was purged past the snapshot anyway, which makes the snapshot
+    /// useless.
     pub(super) fn is_outrun(&self) -> bool {
         self.0.is_outrun.load(Ordering::Relaxed)
     }
 }
 
 impl Transfer {
-    /// Whether it is under way, or ended just now.
+    /// Returns whether the transfer is in progress or has just ended.
     fn is_current(&mut self) -> bool {
         if self.ended.is_none() && Arc::strong_count(&self.sent) == 1 {
             self.ended = Some(Instant::now());
@@ -71,8 +75,8 @@ impl Transfer {
 }
 
 impl Underway {
-    /// A snapshot up to this index is being sent to a node. It is outrun from the start when the log was
-    /// purged beyond it since Raft chose it.
+    /// Registers the transfer of a snapshot that ends at `index`. It is outdated from the start if
+    /// the log was purged past it since Raft chose it.
     pub(super) fn begin(&self, to: NodeId, index: LogIndex, size_bytes: u64) -> Hold {
         let mut transfers = self.0.lock();
         let (is_outrun, moved) = (AtomicBool::new(index < transfers.purged), Mutex::new(None));
@@ -81,11 +85,12 @@ impl Underway {
         Hold(sent)
     }
 
-    /// How far the log may be purged that would be purged up to an index. `beyond` tells the last entry
-    /// that the newest so many bytes of the log do not need.
+    /// Returns the index, at most `wanted`, up to which the log may be purged. `beyond` returns the
+    /// last index before the newest given number of log bytes.
     ///
-    /// The log behind a snapshot stays until it is as long as the snapshot itself. A node that has not
-    /// got the snapshot by then gets bytes more slowly than they are written, and cannot catch up.
+    /// The log after a snapshot is retained until it is as large as the snapshot. A peer that has
+    /// not received the snapshot by then receives data more slowly than it is written, and cannot
+    /// catch up.
     pub(crate) fn purged_up_to(
         &self,
         wanted: LogIndex,
@@ -103,7 +108,8 @@ impl Underway {
         let kept = all.iter().filter(is_taken);
         let kept = kept.map(|sent| beyond(sent.size_bytes).unwrap_or(0).max(sent.index));
         let upto = kept.fold(wanted, LogIndex::min);
-        // Under one lock, so that a transfer that begins meanwhile learns it in one way or the other.
+        // Do both under one lock, so that a concurrent new transfer either sees `purged` or is
+        // marked here.
         let mut transfers = self.0.lock();
         transfers.purged = transfers.purged.max(upto);
         for transfer in transfers.by_node.values().filter(|transfer| transfer.sent.index < upto) {
@@ -120,7 +126,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_log_behind_a_snapshot_stays_while_it_is_the_shorter() {
         let underway = Underway::default();
-        // An entry a byte, the last one is 1000.
+        // Each entry is one byte, and the last index is 1000.
         let beyond = |bytes: u64| 1000_u64.checked_sub(bytes);
         assert_eq!(underway.purged_up_to(200, beyond), 200);
         let long = underway.begin(1, 500, 600);
@@ -132,7 +138,7 @@ mod tests {
         short.moved();
         assert_eq!(underway.purged_up_to(990, beyond), 500);
         assert_eq!((long.is_outrun(), short.is_outrun()), (false, true));
-        // The same node gets another one: the first hold ends beside it.
+        // The same node gets a second snapshot, and dropping the first hold does not affect it.
         let next = underway.begin(1, 900, 600);
         next.moved();
         drop(long);
@@ -143,7 +149,8 @@ mod tests {
         assert_eq!(underway.purged_up_to(990, beyond), 990);
     }
 
-    /// Raft hands out its snapshot, a newer one is finished and the log purged, and then the transfer begins.
+    /// Covers a race: Raft picks a snapshot, a newer one completes and the log is purged, and only
+    /// then does the transfer start.
     #[tokio::test(start_paused = true)]
     async fn issue_13_a_snapshot_that_the_log_has_left_is_not_begun() {
         let underway = Underway::default();

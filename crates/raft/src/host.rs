@@ -1,9 +1,9 @@
-//! What a node stands on: tasks, threads, network, disk and chance. In production that is the
-//! operating system, and a call here is one look at an option. A simulation takes its place, so
-//! that one seed decides everything (docs/decisions/simulation-seams.md).
+//! The node's interface to tasks, threads, network, disk and randomness. In production, each call
+//! goes to the operating system after one `Option` check. A simulation can replace it, so that one
+//! seed determines the whole run (docs/decisions/simulation-seams.md).
 //!
-//! Not here: the wall clock, which the starter of a node gives it, and tokio's timers, which a
-//! simulation pauses by itself.
+//! The wall clock is passed in the node's settings instead, and a simulation pauses tokio's timers
+//! itself.
 
 mod bell;
 mod runtime;
@@ -28,18 +28,18 @@ use tonic::codegen::{BoxFuture, StdError, http};
 pub(crate) use bell::Bell;
 pub use runtime::{Chance, Runtime};
 
-/// What takes the place of the operating system under one node.
+/// A replacement for the operating system under one node.
 pub trait Simulation: fmt::Debug + Send + Sync {
-    /// Numbers a task that the node is about to start.
+    /// Allocates the number of a task that the node is about to start.
     fn number(&self) -> u64;
-    /// Told of each task that the node has started, so that a crash can end it.
+    /// Registers a started task, so that a simulated crash can abort it.
     fn started(&self, task: AbortHandle);
-    /// Whether it is this task's turn to run. If not, `waker` is woken when it is: the runtime's
-    /// own order is not the same in each run.
+    /// Returns whether the task may run now. If not, wakes `waker` when it may. The runtime's own
+    /// scheduling order is not deterministic.
     fn runs(&self, task: u64, waker: &Waker) -> bool;
-    /// A random number.
+    /// Returns a random number.
     fn random(&self) -> u64;
-    /// Delivers a call to the node at a peer address and brings the answer.
+    /// Delivers a call to the node at a peer address and returns the response.
     fn call(
         &self,
         address: &str,
@@ -48,57 +48,57 @@ pub trait Simulation: fmt::Debug + Send + Sync {
     /// Writes all of `bytes` at `offset`; not durable before [`Simulation::sync`].
     ///
     /// # Errors
-    /// As the file system.
+    /// Returns the simulated file system's error.
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// How long the next sync takes.
+    /// Returns the duration of the next sync.
     fn sync_delay(&self) -> Duration;
     /// Makes what was written to the file durable.
     ///
     /// # Errors
-    /// As the file system.
+    /// Returns the simulated file system's error.
     fn sync(&self, file: &File) -> io::Result<()>;
     /// Makes the names in a directory durable.
     ///
     /// # Errors
-    /// As the file system.
+    /// Returns the simulated file system's error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// A file of this name was made; not durable before its directory is synced.
+    /// Records that a file was created. It is not durable until its directory is synced.
     fn created(&self, path: &Path);
-    /// Renames; not durable before the directory is synced.
+    /// Renames a file. The change is not durable until the directory is synced.
     ///
     /// # Errors
-    /// As the file system.
+    /// Returns the simulated file system's error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes; not durable before the directory is synced.
+    /// Removes a file. The change is not durable until the directory is synced.
     ///
     /// # Errors
-    /// As the file system.
+    /// Returns the simulated file system's error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 }
 
-/// The operating system, or what was put in its place.
+/// The operating system, or a simulation of it.
 #[derive(Debug, Clone, Default)]
 pub struct Host(Option<Arc<dyn Simulation>>);
 
 impl Host {
-    /// A node under simulation: all of it runs on the runtime that starts it.
+    /// Creates a simulated host. The whole node then runs on the runtime that starts it.
     #[must_use]
     pub fn simulated(simulation: Arc<dyn Simulation>) -> Self {
         Self(Some(simulation))
     }
 
-    /// Whether a simulation is in place.
+    /// Returns whether this host is simulated.
     pub(crate) const fn is_simulated(&self) -> bool {
         self.0.is_some()
     }
 
-    /// What is in place.
+    /// Returns the simulation, if any.
     pub(crate) const fn simulation(&self) -> Option<&Arc<dyn Simulation>> {
         self.0.as_ref()
     }
 
-    /// Runs a future as a task of this node: for what a simulation does in the node's name.
-    /// `None` outside of a simulation.
+    /// Runs a future as a task of this node, for work that a simulation does on the node's behalf.
+    /// Returns `None` outside a simulation.
     pub fn run<F>(&self, task: F) -> Option<tokio::task::JoinHandle<F::Output>>
     where
         F: Future + Send + 'static,
@@ -120,11 +120,11 @@ impl Host {
         }
     }
 
-    /// Starts a thread. Whatever `body` awaits must block (see [`Bell`]), so that it ends when it
-    /// is polled once. In a simulation it is a task, and there is nothing to join.
+    /// Starts a thread. Everything that `body` awaits must block (see [`Bell`]), so that a single
+    /// poll completes it. A simulation starts a task instead and returns no handle.
     ///
     /// # Errors
-    /// No thread could be started.
+    /// Fails if the thread cannot be started.
     pub(crate) fn thread(
         &self,
         name: &str,
@@ -144,10 +144,11 @@ impl Host {
         }
     }
 
-    /// Runs what may block. In a simulation nothing else runs meanwhile.
+    /// Runs blocking work off the async runtime. A simulation runs it inline, with nothing else
+    /// running meanwhile.
     ///
     /// # Errors
-    /// The work panicked.
+    /// Fails if the work panicked.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -158,8 +159,8 @@ impl Host {
         }
     }
 
-    /// Lets a thread of its own do nothing for a while, so that bulk work leaves the disk to others
-    /// (a snapshot's pace). Simulated time does not pass in code that blocks.
+    /// Sleeps on the current thread, to throttle bulk I/O such as writing a snapshot. Does nothing
+    /// in a simulation, where time does not pass in blocking code.
     pub(crate) fn pause(&self, pause: Duration) {
         if self.0.is_none() {
             std::thread::sleep(pause);
@@ -167,7 +168,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The system has no randomness.
+    /// Fails if the system's random number generator is unavailable.
     pub(crate) fn random(&self) -> io::Result<u64> {
         match &self.0 {
             None => getrandom::u64().map_err(io::Error::other),
@@ -176,7 +177,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(crate) fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         match &self.0 {
             None => file.write_all_at(bytes, offset),
@@ -184,7 +185,7 @@ impl Host {
         }
     }
 
-    /// Waits as long as a simulated disk takes.
+    /// Waits for the simulated duration of a sync.
     pub(crate) async fn sync_delay(&self) {
         if let Some(simulation) = &self.0 {
             tokio::time::sleep(simulation.sync_delay()).await;
@@ -192,7 +193,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(crate) fn sync(&self, file: &File) -> io::Result<()> {
         match &self.0 {
             None => file.sync_data(),
@@ -201,7 +202,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(crate) fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         match &self.0 {
             None => patiently(|| File::open(dir))?.sync_all(),
@@ -209,7 +210,7 @@ impl Host {
         }
     }
 
-    /// To be called when a file was created.
+    /// Reports a newly created file to the simulation. Must be called for each one.
     pub(crate) fn created(&self, path: &Path) {
         if let Some(simulation) = &self.0 {
             simulation.created(path);
@@ -217,7 +218,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match &self.0 {
             None => fs::rename(from, to),
@@ -226,7 +227,7 @@ impl Host {
     }
 
     /// # Errors
-    /// The file system's.
+    /// Returns the file system's error.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
         match &self.0 {
             None => fs::remove_file(path),

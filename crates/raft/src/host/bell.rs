@@ -1,4 +1,4 @@
-//! How the log's threads wait for each other and for Raft.
+//! A condition variable for the log's threads that also works under simulation.
 
 use std::time::Duration;
 
@@ -7,8 +7,7 @@ use tokio::sync::Notify;
 
 use super::Host;
 
-/// Wakes those who wait for a change behind a mutex. As a thread they block; in a simulation they
-/// are tasks and do not.
+/// A condition variable that blocks real threads, and suspends tasks in a simulation.
 #[derive(Debug)]
 pub(crate) enum Bell {
     Thread(Condvar),
@@ -20,7 +19,7 @@ impl Bell {
         if host.is_simulated() { Self::Task(Notify::new()) } else { Self::Thread(Condvar::new()) }
     }
 
-    /// Wakes all who wait.
+    /// Wakes all waiters.
     pub(crate) fn ring(&self) {
         match self {
             Self::Thread(condvar) => drop(condvar.notify_all()),
@@ -28,7 +27,7 @@ impl Bell {
         }
     }
 
-    /// Waits until `look` finds something, at most for `limit`.
+    /// Waits until `look` returns a value, for at most `limit`.
     pub(crate) async fn wait<T, R>(
         &self,
         mutex: &Mutex<T>,
@@ -43,7 +42,8 @@ impl Bell {
         loop {
             let notified = notify.notified();
             tokio::pin!(notified);
-            // From here on a ring counts, so none is missed between look and wait.
+            // Register before checking, so that no notification is lost between the check and the
+            // wait.
             notified.as_mut().enable();
             if let Some(found) = look(&mut mutex.lock()) {
                 return Some(found);

@@ -1,5 +1,5 @@
-//! openraft's runtime: tokio's. Under simulation its tasks know whose they are, inherit that to
-//! those they start, and draw their random numbers from the seed.
+//! openraft's async runtime, based on tokio. Under simulation, each task belongs to a node, passes
+//! that on to the tasks it spawns, and draws random numbers from the seed.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -15,7 +15,7 @@ use rand_core::TryRng;
 use super::Simulation;
 
 thread_local! {
-    /// Whose task is being polled; `None` outside of a simulation.
+    /// The simulation that owns the task being polled, or `None` outside a simulation.
     static CURRENT: RefCell<Option<Arc<dyn Simulation>>> = const { RefCell::new(None) };
 }
 
@@ -30,7 +30,7 @@ struct Hosted<F> {
     task: Pin<Box<F>>,
 }
 
-/// Puts back who was current, also when a task panics.
+/// A guard that restores the previous simulation, even if the task panics.
 struct Restore(Option<Arc<dyn Simulation>>);
 
 impl Drop for Restore {
@@ -69,7 +69,7 @@ where
     handle
 }
 
-/// See the module.
+/// The tokio runtime, with hooks for simulation.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -139,12 +139,12 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Random numbers for openraft: the thread's, or the simulation's.
+/// The random number generator for openraft.
 #[derive(Debug)]
 pub enum Chance {
-    /// The thread's.
+    /// The thread-local generator.
     Thread(<TokioRuntime as AsyncRuntime>::ThreadLocalRng),
-    /// The simulation's.
+    /// The simulation's seeded generator.
     Simulated(Arc<dyn Simulation>),
 }
 

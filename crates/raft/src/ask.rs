@@ -1,5 +1,5 @@
-//! Questions from node to node that are no part of the agreement, such as who listens at a node.
-//! What they mean is the edge's affair ([`Answerer`]); here they are carried.
+//! Queries between nodes that bypass Raft, such as listing a node's listeners. This module only
+//! transports them; the server defines their meaning through [`Answerer`].
 
 use std::fmt;
 use std::pin::Pin;
@@ -13,16 +13,16 @@ use crate::peer::wire;
 use crate::peers::Peers;
 use crate::types::{Member, NodeId};
 
-/// Answers what other nodes ask.
+/// A handler for queries from other nodes.
 pub trait Answerer: Send + Sync {
-    /// The answer to a question; the error says why there is none.
+    /// Returns the response to a query, or a description of the failure.
     fn answer(&self, question: Bytes) -> Answering;
 }
 
-/// An answer that is being made.
+/// A pending response to a query.
 pub type Answering = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
-/// Who answers here, once that is said.
+/// This node's query handler, once the server has registered one.
 #[derive(Default)]
 pub(crate) struct Answers(OnceLock<Arc<dyn Answerer>>);
 
@@ -33,12 +33,12 @@ impl fmt::Debug for Answers {
 }
 
 impl Answers {
-    /// Says who answers. Once; a second call changes nothing.
+    /// Registers the handler. Later calls have no effect.
     pub(crate) fn come_from(&self, answerer: Arc<dyn Answerer>) {
         drop(self.0.set(answerer));
     }
 
-    /// The answer of this node.
+    /// Runs a query on this node.
     pub(crate) async fn to(&self, question: Bytes) -> Result<Bytes, String> {
         match self.0.get() {
             Some(answerer) => answerer.answer(question).await,
@@ -48,7 +48,7 @@ impl Answers {
 }
 
 impl Peers {
-    /// Asks all other members the same, and waits for each until the deadline.
+    /// Sends a query to every other member and waits for each response until the deadline.
     pub(crate) async fn ask_all(
         &self,
         question: &Bytes,
@@ -62,7 +62,8 @@ impl Peers {
         join_all(asked).await
     }
 
-    /// Asks one member something of instances, or what the edge has asked.
+    /// Sends a query to one member. `is_of_instances` routes it to the ephemeral instance sync
+    /// instead of the server's handler.
     pub(crate) async fn ask_member(
         &self,
         id: NodeId,

@@ -1,5 +1,6 @@
-//! Backups: a snapshot of everything that was acknowledged before it was asked for, kept aside
-//! under a name of its own until it was fetched. Making one a cluster again is [`crate::restore`].
+//! Backups. A backup is a snapshot that includes every write acknowledged before the request. It is
+//! retained under its own name for the client to download. See [`crate::restore`] for restoring
+//! one.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,48 +14,48 @@ use tokio::time::Instant;
 use crate::inner::Inner;
 use crate::node::Node;
 
-/// Backups kept aside at one time; the oldest makes room.
+/// Maximum number of retained backups. A new backup evicts the oldest.
 const KEPT: usize = 2;
 const SUFFIX: &str = "snap";
-/// Most bytes of one part.
+/// Maximum size of one downloaded chunk.
 pub const MAX_PART_BYTES: usize = 8 << 20;
 
-/// A backup that can be fetched.
+/// A backup that is ready for download.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
-    /// Its name, until the node stops or two more were begun.
+    /// The name for downloading it. Valid until the node stops or two newer backups are started.
     pub name: String,
-    /// Length of its file.
+    /// The size of the backup file.
     pub size_bytes: u64,
-    /// Last entry that it includes.
+    /// The index of the last log entry included.
     pub index: u64,
 }
 
-/// Why there is no backup.
+/// A failure to create or read a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// What was acknowledged could not be confirmed.
+    /// The linearizable read that precedes the backup failed.
     #[error(transparent)]
     Read(#[from] crate::error::ReadError),
-    /// It cannot be written or read.
+    /// The backup file cannot be written or read.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// There is none of this name.
+    /// No backup has this name.
     #[error("backup {0} not found or expired: start a new backup")]
     Gone(String),
 }
 
-/// Sweeps what an earlier process kept.
+/// Discards the backups that an earlier process retained.
 pub(crate) fn sweep(dir: &Path) -> io::Result<()> {
     removal::discard(dir)
 }
 
 impl Node {
-    /// Takes a snapshot that includes every write that was acknowledged anywhere before this
-    /// call, and keeps it to be fetched.
+    /// Takes a snapshot that includes every write acknowledged by any node before this call, and
+    /// retains it for download.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the read barrier fails or the snapshot cannot be written.
     pub async fn begin_backup(&self, deadline: Instant) -> Result<Backup, BackupError> {
         self.read_barrier(deadline).await?;
         self.inner.take_snapshot().await?;
@@ -63,10 +64,11 @@ impl Node {
         Ok(kept.map_err(io::Error::other)??)
     }
 
-    /// A part of a backup: fewer bytes than asked for at its end only.
+    /// Reads a chunk of a backup, at most [`MAX_PART_BYTES`] long. Within that limit, a short chunk
+    /// marks the end of the file.
     ///
     /// # Errors
-    /// [`BackupError`].
+    /// [`BackupError`] if the backup does not exist or cannot be read.
     pub async fn read_backup(
         &self,
         name: &str,
@@ -90,20 +92,21 @@ impl Node {
     }
 }
 
-/// The copy is there as a whole or not at all.
+/// Copies a file atomically.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let beside = to.with_extension("tmp");
     let copied = removal::open(from)
         .and_then(|mut from| io::copy(&mut from, &mut File::create(&beside)?))
         .and_then(|_| fs::rename(&beside, to));
     copied.inspect_err(|_| {
-        // What is left of it is swept at the next start.
+        // The next start deletes any leftover.
         drop(removal::discard(&beside));
     })
 }
 
 impl Inner {
-    /// Gives the current snapshot a second name, so that it stays when newer ones are built.
+    /// Hard-links the current snapshot into the backup directory, so that it outlives newer
+    /// snapshots.
     fn keep_backup(&self) -> io::Result<Backup> {
         let current = self.applied.snapshots.current();
         let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
@@ -112,9 +115,9 @@ impl Inner {
         fs::create_dir_all(&self.backups)?;
         let kept = self.backups.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &kept) {
-            // It was begun before, at the same position.
+            // An earlier backup has the same log position.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            // The snapshots have a file system of their own, or one without second names.
+            // The snapshots are on another file system, or hard links are not supported.
             Err(_) => copy(path, &kept)?,
             Ok(()) => {}
         }

@@ -1,7 +1,8 @@
-//! Certificates of nodes, for those who want their own beside the keys that follow from the secret. A node has
-//! the name `quorate-peer` in its certificate: the authority may have issued others to clients.
+//! Operator-provided node certificates, used in addition to or instead of the keys derived from the
+//! cluster secret. A node certificate must have the name `quorate-peer`, because the same CA may
+//! also issue client certificates.
 //!
-//! Not here: files. Who reads them renews what is here when they change.
+//! This module reads no files. The server reads them and renews the certificates when they change.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,21 +20,21 @@ use rustls::{
 };
 use tokio_rustls::TlsConnector;
 
-/// What a node is called in its certificate.
+/// The DNS name that every node certificate must have.
 pub const NAME: &str = "quorate-peer";
 
-/// What both ends of a connection need.
+/// The TLS configurations for outgoing and incoming peer connections.
 #[derive(Clone)]
 struct Ends {
     connector: TlsConnector,
     server: Arc<ServerConfig>,
 }
 
-/// See the module. Clones share what is renewed.
+/// This node's certificate and trusted CAs. A renewal applies to all clones.
 #[derive(Clone)]
 pub struct Certificates {
     ends: Arc<RwLock<Ends>>,
-    /// Whether the secret alone lets no node in.
+    /// Whether peers must present a certificate, so that the cluster secret alone is not enough.
     is_required: bool,
 }
 
@@ -46,11 +47,12 @@ impl fmt::Debug for Certificates {
 }
 
 impl Certificates {
-    /// Of this node's own certificate and those of the authorities that vouch for all nodes.
+    /// Creates the TLS configuration from this node's certificate and the CA certificates that sign
+    /// all nodes.
     ///
     /// # Errors
-    /// No other node would take the certificate. One whose time has not come or is over is taken: it is told
-    /// elsewhere, and may be renewed.
+    /// Fails if other nodes would reject the certificate. An expired or not yet valid certificate
+    /// is accepted, because that is reported separately and the certificate can be renewed.
     pub fn new(
         own: CertifiedKey,
         authorities: &[CertificateDer<'static>],
@@ -60,10 +62,10 @@ impl Certificates {
         Ok(Self { ends, is_required })
     }
 
-    /// Connections from now on get these.
+    /// Replaces the certificates for new connections.
     ///
     /// # Errors
-    /// As [`Self::new`]: then those from before stay.
+    /// Fails like [`Self::new`]. The previous certificates then stay in use.
     pub fn renew(
         &self,
         own: CertifiedKey,
@@ -116,7 +118,8 @@ impl Ends {
     }
 }
 
-/// Whether other nodes, who trust the same authorities, would take this certificate from either end.
+/// Checks that nodes with the same CAs would accept this certificate, both as a server and as a
+/// client certificate.
 fn check(
     own: &CertifiedKey,
     servers: &dyn client::danger::ServerCertVerifier,
@@ -138,7 +141,7 @@ pub(crate) fn name() -> Result<ServerName<'static>, Error> {
     ServerName::try_from(NAME).map_err(|error| Error::General(error.to_string()))
 }
 
-/// Takes who has a certificate of the authorities with the name of a node.
+/// A verifier that accepts only client certificates signed by a trusted CA and issued to [`NAME`].
 #[derive(Debug)]
 struct NodeVerifier(Arc<dyn ClientCertVerifier>);
 

@@ -1,4 +1,4 @@
-//! Comparing replicas: all members' state hashes at one revision.
+//! Consistency check that compares the state hashes of all members at one revision.
 
 use std::time::Duration;
 
@@ -13,33 +13,35 @@ use crate::peer::wire;
 use crate::peers::Peers;
 use crate::types::{Member, NodeId};
 
-/// Longest that a member may take to apply what is compared.
+/// Time that a member has to apply the compared revision.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
-/// What one member has at the revision that is compared.
+/// One member's result for the compared revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Compared {
-    /// Its state hash.
+    /// The member's state hash.
     Hash([u8; 16]),
-    /// It has not applied the revision in time: what it has.
+    /// The member did not apply the revision in time. Holds its applied revision.
     Behind(Revision),
-    /// It passed the revision without remembering it: it installed a snapshot, or was restarted.
+    /// The member passed the revision without recording a hash, because it installed a snapshot or
+    /// restarted.
     Skipped,
-    /// It did not answer, and why.
+    /// The request to the member failed with this error.
     Silent(String),
 }
 
-/// All members' states at one revision.
+/// The results of all members at one revision.
 #[derive(Debug, Clone)]
 pub struct Comparison {
-    /// The revision.
+    /// The compared revision.
     pub revision: Revision,
-    /// The members.
+    /// Each member with its result.
     pub members: Vec<(NodeId, Member, Compared)>,
 }
 
 impl Node {
-    /// Compares the state of all members at one revision, whatever is written meanwhile.
+    /// Compares the state of all members at one revision. Concurrent writes do not affect the
+    /// result.
     ///
     /// # Errors
     /// [`ProposeError`] when the checkpoint was not written.
@@ -58,7 +60,7 @@ impl Node {
         Ok(Comparison { revision, members })
     }
 
-    /// Whether the cluster's members can all compare: feature level 2.
+    /// Returns whether all members support the comparison, which needs feature level 2.
     #[must_use]
     pub fn can_compare(&self) -> bool {
         self.inner.feature_level() >= 2
@@ -97,7 +99,7 @@ impl Peers {
 }
 
 impl Replica {
-    /// This node's state hash at a checkpoint, once it has applied it.
+    /// Waits until this node has applied a checkpoint, and returns its state hash at that revision.
     pub(crate) async fn fingerprint_at(&self, revision: Revision) -> wire::FingerprintReply {
         let progress = &self.progress;
         let reached = tokio::time::timeout(CATCH_UP_LIMIT, progress.reached(revision)).await;

@@ -22,30 +22,30 @@ use self::steady::SteadyClock;
 pub(crate) use self::steady::{Reading, StampedEntry};
 use crate::types::NodeId;
 
-/// 2025-01-01: an earlier date is that of a machine whose clock was never set.
+/// 2025-01-01. A clock that shows an earlier date has never been set.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
-/// What a member's clock said counts for so long.
+/// Time for which a member's clock reading stays valid.
 const HEARD: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// This node's source of dates and steady time.
 #[derive(Debug)]
 pub(crate) struct Clock {
     wall: WallClock,
     steady: Mutex<SteadyClock>,
     /// Notified when steady time is set back.
     set_back: Notify,
-    /// Whether the state keeps steady time apart from the date.
+    /// Whether the cluster's feature level stores steady time separately from the date.
     is_apart: AtomicBool,
     dates: Mutex<Dates>,
 }
 
 #[derive(Debug)]
 struct Dates {
-    /// The date of the state, and when it was that.
+    /// The date of the applied state, and the instant at which it was recorded.
     last: (LogTime, Instant),
-    /// What the other members' clocks said, and when.
+    /// The last wall-clock reading of each other member, and the instant at which it arrived.
     others: BTreeMap<NodeId, (u64, Instant)>,
-    /// This node's own clock is wrong.
+    /// Whether the majority has outvoted this node's wall clock.
     is_wrong: bool,
 }
 
@@ -107,7 +107,7 @@ impl Clock {
         dates.others.insert(member, (date_ms, now));
         let agreed = dates.agreed(own);
         let off_ms = own.abs_diff(agreed);
-        // Once it is wrong it has to come closer, so that it is not said again and again.
+        // Hysteresis: recovery needs half the skew, so that the error is not logged repeatedly.
         if !dates.is_wrong && off_ms > SKEW_MS {
             dates.is_wrong = true;
             let side = if own > agreed { "ahead of" } else { "behind" };
@@ -127,17 +127,17 @@ impl Clock {
         (self.wall.read(), self.steady.lock().read())
     }
 
-    /// Steady time.
+    /// Returns the current steady time.
     pub(crate) fn steady(&self) -> SteadyTime {
         self.steady.lock().now()
     }
 
-    /// The date.
+    /// Returns the current date according to the majority of the members.
     pub(crate) fn date(&self) -> LogTime {
         LogTime(self.dates.lock().agreed(self.wall.read()))
     }
 
-    /// The date, for who only reads a clock.
+    /// Returns a [`WallClock`] that reports [`Self::date`].
     pub(crate) fn dates(self: &Arc<Self>) -> WallClock {
         let clock = Arc::clone(self);
         WallClock::new(move || clock.date().0)
@@ -148,14 +148,15 @@ impl Clock {
     pub(crate) fn stamp(&self, term: u64) -> Option<Stamp> {
         let steady = self.steady.lock().stamp(term)?;
         let date = self.date();
-        // Below that level it is one time, and must go on when the date is behind.
+        // Below that feature level, one timestamp serves as both, so it must advance even when the
+        // date is behind.
         let is_apart = self.is_apart.load(Ordering::Relaxed);
         Some(Stamp { date: if is_apart { date } else { date.max(LogTime(steady.0)) }, steady })
     }
 }
 
 impl Dates {
-    /// The date by what is known, when this node's own clock says `own`.
+    /// Returns the majority's date, given this node's wall-clock reading `own`.
     fn agreed(&self, own: u64) -> u64 {
         let (last, at) = self.last;
         let expected = last.0.saturating_add(millis(at.elapsed()));
@@ -166,8 +167,8 @@ impl Dates {
     }
 }
 
-/// The own clock if most agree with it, else the one that most agree with; of several such the one that
-/// is nearest to the expected date.
+/// Returns `own` if a majority agrees with it, and otherwise the reading with the most agreement.
+/// Ties go to the reading closest to `expected`.
 fn elect(own: u64, others: impl Iterator<Item = u64> + Clone, expected: u64) -> u64 {
     let all = once(own).chain(others);
     let votes = |clock: u64| all.clone().filter(|it| it.abs_diff(clock) <= SKEW_MS).count();
@@ -189,7 +190,7 @@ mod tests {
     const DAY: u64 = 1_750_000_000_000;
     const HOUR: u64 = 3_600_000;
 
-    /// A clock that can be set, beside a state of this date and steady time.
+    /// Returns an adjustable wall clock, and a [`Clock`] that resumes at this date and steady time.
     fn clock(date: u64, steady: u64, level: u32) -> (Arc<AtomicU64>, Clock) {
         let wall = Arc::new(AtomicU64::new(date));
         let read = Arc::clone(&wall);

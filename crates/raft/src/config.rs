@@ -1,4 +1,4 @@
-//! What a node is started with. Where it comes from is the server's affair.
+//! The settings that a node starts with. The server crate reads and validates them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,50 +11,54 @@ use crate::host::Host;
 use crate::trim::HistoryBounds;
 use crate::types::Member;
 
-/// What a node is started with.
+/// The startup settings of a node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// Where everything is kept.
+    /// The directory for all persistent data.
     pub data_dir: PathBuf,
-    /// Where others find this node. Its peer address is one of `peers` when there are any.
+    /// The addresses that this node advertises. If `peers` is not empty, it contains the peer
+    /// address.
     pub me: Member,
-    /// All members of a cluster to be founded, this one included; empty: a single node.
+    /// The peer addresses of the initial members, including this node. Empty for a single node.
     pub peers: Vec<String>,
-    /// Never found a cluster.
+    /// Whether the node only joins an existing cluster and never bootstraps one.
     pub join_only: bool,
-    /// How an operator on this machine begins a command to this node, such as `quorate cluster`.
+    /// The command prefix that reaches this node from its host, such as `quorate cluster`. Used in
+    /// alarms.
     pub command: String,
-    /// Replace a voter whose disk was lost by the empty node at its address.
+    /// Whether an empty node automatically replaces the voter at its address that lost its disk.
     pub auto_replace: bool,
-    /// After so long a silence of the lost one.
+    /// Time for which a voter must be unreachable before it is replaced automatically.
     pub auto_replace_after: Duration,
-    /// How much history is kept.
+    /// History retention limits.
     pub history: HistoryBounds,
-    /// What the nodes share, checked on every call between them. This one shows the first.
+    /// The cluster secrets. Every peer call is checked against all of them, and this node presents
+    /// the first.
     pub secrets: Vec<String>,
-    /// Own certificates of the nodes, beside the secret or in its place while they agree upon keys.
+    /// Node certificates for the TLS handshake, used in addition to or instead of the cluster
+    /// secret.
     pub certificates: Option<Certificates>,
-    /// Leader's heartbeat.
+    /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Shortest election time-out.
+    /// Minimum election timeout.
     pub election_min: Duration,
-    /// Longest election time-out.
+    /// Maximum election timeout.
     pub election_max: Duration,
-    /// A snapshot is taken when this much was appended since the last.
+    /// Log growth in bytes that triggers a snapshot.
     pub snapshot_every_bytes: u64,
-    /// A snapshot is taken when this long has passed since the last and something was applied.
+    /// Time since the last snapshot that triggers a new one, if entries were applied.
     pub snapshot_every: Duration,
-    /// How much of the log is kept behind a snapshot, for followers that were away.
+    /// Bytes of log retained after a snapshot, so that lagging followers can catch up without one.
     pub log_keep_bytes: u64,
     /// Size of one log segment.
     pub segment_bytes: u32,
-    /// Polls and keys held at most.
+    /// Limits on pending long polls and their keys.
     pub capacity: Capacity,
     /// The wall clock.
     pub now_ms: WallClock,
-    /// Ephemeral instances of a lost node stay longer when they are more than this share of their
-    /// service, in percent.
+    /// Threshold, in percent of a service's instances, above which the ephemeral instances of an
+    /// unreachable node are retained longer.
     pub held_back_percent: usize,
-    /// What the node stands on.
+    /// The operating system, or a simulation of it.
     pub host: Host,
 }

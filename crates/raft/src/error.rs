@@ -1,72 +1,72 @@
-//! What can go wrong, named by what the caller can do about it.
+//! Errors of reads and writes. Each variant tells the caller whether to retry.
 
 use std::time::Duration;
 
-/// A write that did not end with a reply of apply.
+/// A write that ended without a result from the state machine.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// No leader was known until the deadline. Nothing was written: try again.
     #[error("no leader")]
     NoLeader,
-    /// Too many proposals of this node are open. Nothing was written: back off.
+    /// This node has too many proposals in flight. Nothing was written: back off.
     #[error("too many writes in progress (the limit is {limit})")]
     Overloaded {
-        /// Most open proposals.
+        /// The maximum number of proposals in flight.
         limit: usize,
     },
-    /// It is larger than what nodes send each other. Nothing was written: make it in parts.
+    /// The command exceeds the peer message size. Nothing was written: split the write.
     #[error("the write is too large: {bytes} bytes, and the limit is {limit}")]
     TooLarge {
-        /// Length of the command.
+        /// The size of the command.
         bytes: usize,
-        /// Longest.
+        /// The maximum size.
         limit: usize,
     },
-    /// This node's disk has no space, or those of too many others. Nothing was written: try again when
-    /// there is.
+    /// The disk of this node, or of too many other nodes, is full. Nothing was written: retry after
+    /// space is freed.
     #[error("disk full")]
     DiskFull,
-    /// As [`ProposeError::DiskFull`], but what is missing is files to open.
+    /// Like [`ProposeError::DiskFull`], but file descriptors are exhausted.
     #[error("too many open files")]
     NoFiles,
-    /// A leader took it but no majority confirmed it within the deadline. It may still commit:
-    /// read before repeating.
+    /// A leader accepted the write, but no majority confirmed it before the deadline. It may still
+    /// commit: read before retrying.
     #[error("no majority confirmed the write within {waited:?}")]
     NoMajority {
-        /// How long the caller waited.
+        /// The time that the caller waited.
         waited: Duration,
     },
-    /// The leader was lost, or this node did not apply it in time. It may have committed: read
-    /// before repeating.
+    /// The leader was lost, or this node did not apply the write in time. It may have committed:
+    /// read before retrying.
     #[error("outcome unknown after {waited:?}")]
     OutcomeUnknown {
-        /// How long the caller waited.
+        /// The time that the caller waited.
         waited: Duration,
     },
-    /// This node is stopping or has stopped. Nothing is known of the write.
+    /// This node is stopping or has stopped. The outcome of the write is unknown.
     #[error("node is stopping")]
     Stopped,
 }
 
-/// A read that this node may not answer from its own state.
+/// A read whose consistency requirement this node could not meet.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// No leader confirmed a read index within the deadline.
     #[error("no leader confirmed the read within {waited:?}")]
     NoLeader {
-        /// How long the caller waited.
+        /// The time that the caller waited.
         waited: Duration,
     },
-    /// This node has not applied the wanted revision within the deadline.
+    /// This node did not apply the requested revision before the deadline.
     #[error(
         "revision {wanted} was not applied within {waited:?}; this node is at revision {applied}"
     )]
     Behind {
-        /// The revision asked for.
+        /// The requested revision.
         wanted: u64,
-        /// What this node has applied.
+        /// The revision that this node has applied.
         applied: u64,
-        /// How long the caller waited.
+        /// The time that the caller waited.
         waited: Duration,
     },
     /// This node is stopping.

@@ -1,9 +1,9 @@
-//! Who is fit to lead: whose disk has space and does what it is given.
+//! Leader eligibility: a leader needs a responsive disk with free space.
 //!
-//! One full or hanging disk must hold up nobody but its own node. Members tell their leader with each
-//! answer how much space they have. A leader that is worse off than another hands over to that one, and
-//! who is not fit stands for election only when nobody else does. A write is refused for want of space
-//! only when a majority has none, and then at once.
+//! A full or stalled disk must affect only its own node. Members report their disk space in every
+//! append response. A leader transfers leadership to a voter with more space, and an ineligible
+//! node starts an election only if no other node does. A write is rejected for lack of space only
+//! when a majority has none, and then immediately.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,42 +19,44 @@ use crate::log::{Lack, Space};
 use crate::problem::{About, Problem};
 use crate::types::{LogId, LogIndex, NodeId};
 
-/// How often a node looks whether it is fit. That a disk hangs is an event of the clock alone.
+/// Interval of the eligibility check. A stalled disk raises no event, so it must be polled.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// A disk that has been at one batch for so long hangs: a busy one takes up to a second.
+/// A disk that spends this long on one batch counts as stalled. A busy disk takes up to a second.
 const HANGS_AFTER: Duration = Duration::from_secs(2);
-/// Heartbeats after which a node that is there has answered one, and the least time for that.
+/// A live voter responds within this many heartbeats, or within `HEARD_WITHIN` if that is longer.
 const HEARTBEATS: u32 = 4;
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
-/// Who is to lead may lack so many entries, which are on their way.
+/// Number of entries that a successor may lack, to allow for entries in flight.
 const LAG_ENTRIES: LogIndex = 1000;
 
-/// Where a write finds space.
+/// The availability of disk space for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SpaceAt {
-    /// Here, and on a majority as far as is known.
+    /// This node has space, and so does a majority as far as is known.
     Here,
-    /// With another leader.
+    /// Another voter has space and is about to take over as leader.
     Elsewhere,
-    /// Too few nodes have any, for want of this.
+    /// Too few nodes have space. Holds the exhausted resource.
     Nowhere(Lack),
 }
 
-/// Another voter, as a leader sees it.
+/// The leader's view of another voter.
 #[derive(Debug, Clone, Copy)]
 struct Voter {
     id: NodeId,
     space: Space,
-    /// Whether it answers; `None`: this leader does not know yet.
+    /// Whether the voter responds, or `None` if this leader does not know yet.
     answers: Option<bool>,
     /// The age of the last request that it acknowledged.
     silence: Duration,
-    /// Whether this node has met its process, without which it would not vote for it.
+    /// Whether this node has completed a handshake with the voter's process, which it requires
+    /// before voting for it.
     is_met: bool,
     matching: Option<LogId>,
 }
 
-/// Who is to lead instead of a node with so much space: of those with more the one with the longest log.
+/// Returns the best successor among the caught-up voters that have more space than `own`. Prefers
+/// more space, then the longer log.
 fn successor(own: Space, last: Option<LogIndex>, others: &[Voter]) -> Option<NodeId> {
     let has_caught_up = |voter: &Voter| {
         let matching = voter.matching.map_or(0, |id| id.index);
@@ -72,7 +74,7 @@ fn rank_targets(mut others: Vec<Voter>) -> Vec<NodeId> {
     others.iter().map(|it| it.id).collect()
 }
 
-/// Whether a leader with space misses a majority for no other reason than that disks are full.
+/// Returns whether full disks are the only reason why a leader with space has no quorum.
 fn lacks_space(others: &[Voter]) -> bool {
     let majority = others.len().div_ceil(2) + 1;
     let spent = others.iter().filter(|it| it.space == Space::Spent).count();
@@ -83,7 +85,8 @@ fn lacks_space(others: &[Voter]) -> bool {
 }
 
 impl Inner {
-    /// Where a write of so many bytes finds space, for a leader; who does not lead leaves that to Raft.
+    /// Returns where a write of `bytes` finds space. On a non-leader, returns `Here` and leaves the
+    /// rejection to Raft.
     pub(crate) fn place_for(&self, bytes: usize) -> SpaceAt {
         let takes = self.log.takes(bytes);
         if takes && !self.spaces.is_any_spent() {
@@ -94,7 +97,7 @@ impl Inner {
             let lack = self.spaces.lack();
             return if lacks_space(&others) { SpaceAt::Nowhere(lack) } else { SpaceAt::Here };
         }
-        // Who is better off leads in a moment, though it may have to be met before.
+        // A voter with space takes over shortly, although it may need a handshake first.
         let is_better = |it: &Voter| it.space < Space::Spent && it.answers != Some(false);
         if others.iter().any(is_better) {
             SpaceAt::Elsewhere
@@ -103,7 +106,7 @@ impl Inner {
         }
     }
 
-    /// Why the log does not go on here, and what to do.
+    /// Returns the alarm for a log that is stalled or out of resources.
     fn disk_problem(&self, hangs: bool) -> Problem {
         let (what, todo) = match self.log.lack() {
             _ if hangs => (
@@ -124,7 +127,7 @@ impl Inner {
         Problem::new(what, todo)
     }
 
-    /// The time in which others tell how they are.
+    /// Returns the time within which every live voter reports its disk space.
     fn heartbeats(&self) -> Duration {
         self.timing().heartbeat * HEARTBEATS
     }
@@ -145,7 +148,8 @@ impl Inner {
         None
     }
 
-    /// This leader's last entry and the other voters; `None` if it does not lead.
+    /// Returns this leader's last log index and the other voters, or `None` if this node does not
+    /// lead.
     fn other_voters(&self) -> Option<(Option<LogIndex>, Vec<Voter>)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -169,10 +173,10 @@ impl Inner {
         Some((metrics.last_log_index, others.collect()))
     }
 
-    /// Hands leadership over when this node is not fit to lead and another one is, and keeps it from
-    /// standing for election.
+    /// Transfers leadership to an eligible voter while this node is ineligible, and keeps this node
+    /// from starting elections. Runs until the node stops.
     pub(crate) async fn leave_leading_to_the_fit(self: Arc<Self>) {
-        // Longer than others need to elect one of them.
+        // Longer than the other nodes need to elect one of themselves.
         let patience = self.timing().election_max * 3;
         let mut unfit_since = None;
         loop {
@@ -182,7 +186,7 @@ impl Inner {
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
             let space = self.log.space();
-            // One without space is busy waiting for it.
+            // A log without space also looks busy, because it waits for space.
             let hangs = space != Space::Spent && self.log.busy_for() >= HANGS_AFTER;
             let space = if hangs { Space::Spent } else { space };
             let is_fit = space == Space::Enough;
@@ -195,7 +199,7 @@ impl Inner {
             }
             let since = *unfit_since.get_or_insert_with(Instant::now);
             if since.elapsed() < self.heartbeats() {
-                // Disks of one size are full at one time: the others have yet to tell.
+                // Disks of equal size fill up together, so wait for the other voters' reports.
                 continue;
             }
             let found = self.other_voters();
@@ -207,7 +211,7 @@ impl Inner {
                 );
                 self.hand_over_leadership(Some(to)).await;
             } else {
-                // Nobody is better off, or who is has not been met yet.
+                // No voter has more space, or the one that has still needs a handshake.
                 self.introductions.repeat();
             }
         }

@@ -1,12 +1,13 @@
-//! Whether a majority still follows this node, for reads that must see every write.
+//! Confirms leadership with a quorum before a linearizable read (ReadIndex).
 //!
-//! openraft 0.10.0-alpha.37 asks that itself, and may be wrong: it takes the answer to an older request
-//! for one to a request without entries that was sent meanwhile. A leader whose process had been stopped
-//! and went on thus took itself for confirmed, and answered from its old state. Here each answer is to a
-//! question that was asked after the read had come.
+//! openraft 0.10.0-alpha.37 has its own check, but can mistake the response to an older request for
+//! the response to a later empty request. A leader that resumed after a process pause therefore
+//! considered itself confirmed and served stale reads. Here, a read counts only responses to
+//! requests that were sent after it arrived.
 //!
-//! Each of the others is asked one question at a time, which is for all reads that came before it. No
-//! question is given up because a majority has answered: a connection bears only so many of those.
+//! Each peer has one request in flight, which serves all reads that arrived before it. A request is
+//! not canceled when a majority has responded, because an HTTP/2 connection tolerates only a
+//! limited number of stream resets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,35 +26,37 @@ use crate::types::{Member, NodeId};
 
 /// Timeout of one response on a local network.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
-/// Pause before who did not answer is asked again: a dead node refuses at once, for each read.
+/// Delay before retrying a peer that failed. A dead node refuses connections immediately, which
+/// would cause one attempt per read.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What a node answered last.
+/// A peer's last response.
 #[derive(Debug, Clone, Copy)]
 struct Promise {
-    /// It was asked after so many reads had come.
+    /// The number of reads that had arrived when the request was sent.
     came: u64,
-    /// The term that it has promised to follow; `None` when it did not say.
+    /// The term of the peer's vote, or `None` if the request failed.
     term: Option<u64>,
 }
 
 type Promises = BTreeMap<NodeId, Promise>;
 
-/// Reads and answers, by which reads find out that they are confirmed.
+/// The read counter and peer responses from which reads confirm leadership.
 #[derive(Debug)]
 pub(crate) struct Followed {
     peers: Arc<Peers>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Reads that have come.
+    /// The number of reads that have arrived.
     came: AtomicU64,
-    /// Who is being asked.
+    /// The peers with a request in flight.
     asked: Mutex<BTreeSet<NodeId>>,
     answers: watch::Sender<Promises>,
 }
 
-/// What is known once `came` reads have come: the highest term that a majority has promised to follow,
-/// `Some(None)` when there will be no majority, `None` while answers are missing.
+/// Evaluates the responses that are valid for read number `came`. Returns the highest term that a
+/// majority reported, `Some(None)` if no majority is possible, or `None` while responses are
+/// outstanding.
 fn judge(
     configs: &[BTreeSet<NodeId>],
     answers: &Promises,
@@ -67,7 +70,7 @@ fn judge(
         answers.get(id).filter(|answer| answer.came >= came).map(|answer| answer.term)
     };
     let voters = || configs.iter().flatten();
-    // Two sets while members change: then there is a majority of each.
+    // A joint configuration needs a majority of each voter set.
     let is_majority = configs.iter().all(|voters| {
         let promised = voters.iter().filter(|id| answer(id).flatten().is_some());
         promised.count() * 2 > voters.len()
@@ -84,9 +87,9 @@ impl Followed {
         Self { peers, tasks, stop, came, asked, answers }
     }
 
-    /// The highest term that a majority, this node among it, has promised to follow, found out after this
-    /// call; `None` when no majority answers. This node counts with what it leads in, which its caller
-    /// compares.
+    /// Returns the highest term that a majority, including this node, reports after this call, or
+    /// `None` if no majority responds. The result excludes this node's own term; the caller
+    /// compares the two.
     pub(crate) async fn term_of_majority(self: &Arc<Self>) -> Option<u64> {
         let came = self.came.fetch_add(1, Ordering::SeqCst) + 1;
         let (membership, me) = (self.peers.membership(), self.peers.id);
@@ -102,7 +105,7 @@ impl Followed {
             found = judge(configs, answers, came, me);
             found.is_some()
         });
-        // An older question may have to end first.
+        // An earlier request may have to finish first.
         timeout(self.response_timeout() * 2, judged).await.ok()?.ok()?;
         found.flatten()
     }
@@ -112,7 +115,7 @@ impl Followed {
         self.peers.round_trips.extend(ANSWERED_WITHIN, 3)
     }
 
-    /// Has a node asked, now or as soon as it has answered the question before.
+    /// Requests a peer's term, now or as soon as its request in flight finishes.
     fn ask_term(self: &Arc<Self>, id: NodeId, member: &Member) {
         if !self.asked.lock().insert(id) {
             return;
@@ -133,7 +136,7 @@ impl Followed {
                     answers.insert(id, Promise { came, term });
                 });
                 {
-                    // Who comes from now on finds that nobody asks, or is counted here.
+                    // Under this lock, a new read is either counted here or starts its own request.
                     let mut asked = followed.asked.lock();
                     if followed.came.load(Ordering::SeqCst) == came || stop.is_cancelled() {
                         asked.remove(&id);

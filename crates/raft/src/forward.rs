@@ -1,7 +1,7 @@
-//! Proposals on their way to a leader that is another node: one stream a leader, many proposals a
-//! message, at most one hop.
+//! Forwards proposals to a remote leader, in batches over one stream per leader and at most one
+//! hop.
 //!
-//! Only refusals come back. What is applied reaches the proposer through the log.
+//! The stream returns only rejections. An applied proposal reaches its proposer through the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::peer::{Credentials, client, wire};
 use crate::pending::{NotTaken, Way};
 use crate::types::NodeId;
 
-/// Proposals waiting for the stream; the same bound as open proposals.
+/// Capacity of a stream's queue, equal to the limit on proposals in flight.
 const QUEUED: usize = quorate_core::kind::origin::MAX_REPLIES;
-/// Proposals in one message at most.
+/// Maximum number of proposals in one message.
 const BATCH: usize = 256;
-/// Bytes of commands after which a message is sent.
+/// Size at which a message is sent without adding more commands.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -35,7 +35,8 @@ struct Item {
     command: Bytes,
 }
 
-/// Streams to leaders, by node id. One is used at a time; old ones end when they are idle.
+/// The forwarding streams, by leader and term. One is in use at a time; old ones close when they
+/// are idle.
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     applied: Arc<Replica>,
@@ -67,7 +68,7 @@ impl Forwarder {
         Self { applied, credentials, cluster, runtime, tasks, stop, lines }
     }
 
-    /// Queues a proposal for a leader. What becomes of it is told through its ticket.
+    /// Queues a proposal for a leader. The outcome is signaled to its open proposal.
     pub(crate) fn send(&self, leader: &Leader, id: ProposalId, command: Bytes) {
         let Line { queue, way } = self.line(leader);
         self.applied.pending.goes(id.sequence, way);
@@ -80,8 +81,8 @@ impl Forwarder {
         }
     }
 
-    /// The stream to this leader in this term, opened when there is none that works. Streams of
-    /// earlier terms are closed.
+    /// Returns the stream to this leader in this term, opening one if necessary. Closes the streams
+    /// of earlier terms.
     fn line(&self, leader: &Leader) -> Line {
         let key = (leader.id, leader.term);
         let mut lines = self.lines.lock();
@@ -113,7 +114,7 @@ impl Forwarder {
     }
 }
 
-/// One stream's life: batches out, refusals in, until either side ends it.
+/// Sends batches and receives rejections until either side closes the stream.
 async fn run_line(
     applied: Arc<Replica>,
     way: Way,
@@ -147,8 +148,9 @@ async fn run_line(
     if let Err(status) = outcome {
         tracing::debug!(leader = %leader.member, %status, "forwarding stream ended");
     }
-    // What was on this stream may or may not have been taken: it is sent again under its id, which
-    // apply recognises. What has gone another way since stands in the log there.
+    // The leader may or may not have accepted the proposals on this stream. They are resent with
+    // the same ID, which apply deduplicates. Proposals that have since moved to another stream are
+    // not affected.
     applied.pending.lost(way);
 }
 
@@ -162,7 +164,7 @@ const fn why(refusal: wire::Refusal) -> NotTaken {
     }
 }
 
-/// Merges what waits into messages.
+/// Batches queued proposals into messages.
 async fn pump(
     mut queue: mpsc::Receiver<Item>,
     out: mpsc::Sender<wire::ForwardRequest>,
@@ -173,7 +175,7 @@ async fn pump(
         let mut request = wire::ForwardRequest::default();
         let mut bytes = 0;
         for Item { id, command } in items.drain(..) {
-            // The largest command has a message to itself.
+            // A command of the maximum size needs a message of its own.
             if bytes > 0 && bytes + command.len() > BATCH_BYTES {
                 bytes = 0;
                 if out.send(std::mem::take(&mut request)).await.is_err() {

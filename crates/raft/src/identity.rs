@@ -1,10 +1,11 @@
-//! Who this node is: `node.json` in the data directory. Identity is apart from any address.
+//! The node's identity, stored in `node.json` in the data directory. It is independent of any
+//! address.
 //!
-//! The node id is random, written and fsynced before it is told to anyone, and never reused. The
-//! start counter grows at each start and names this run in proposal ids.
+//! The node ID is random, fsynced before any peer learns it, and never reused. The start counter
+//! increases at each start and identifies the incarnation in proposal IDs.
 //!
-//! A node that gives up its data for another cluster's keeps them, as a data directory of their own
-//! below this one, and is a new node from its next start on.
+//! A node that leaves its cluster for another one moves its data into a subdirectory, which is
+//! itself a valid data directory. It has a new identity from its next start.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,39 +22,40 @@ use crate::release::FEATURE_LEVEL;
 use crate::types::NodeId;
 
 const FILE: &str = "node.json";
-/// What the identity of a restored node is called until all else is in its data directory.
+/// The marker file of a restore in progress. It becomes `node.json` when all other files are in
+/// place.
 pub(crate) const RESTORING: &str = "restoring";
 const FORMAT: u32 = 1;
 
-/// Why the identity cannot be read or written.
+/// A failure to read or write the identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {op} {path}")]
     Io {
-        /// What was tried.
+        /// The failed operation.
         op: &'static str,
-        /// On which file.
+        /// The affected file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The file is not what this program wrote.
+    /// The file is not a valid identity.
     #[error("invalid node identity file {path}: {why}")]
     Malformed {
-        /// The file.
+        /// The identity file.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         why: String,
     },
-    /// Log or snapshots are here, but no identity: this directory was tampered with.
+    /// The directory has a log or snapshots but no identity, so it was modified externally.
     #[error(
         "{0} contains Raft data but no node.json: move the directory aside and start the node \
          with an empty data directory"
     )]
     Lost(PathBuf),
-    /// A restore into this directory was cut off.
+    /// A restore into this directory was interrupted.
     #[error("{0} contains an interrupted restore: run `quorate restore` again")]
     HalfRestored(PathBuf),
 }
@@ -76,7 +78,7 @@ struct NodeFile {
     past: Option<KnownPeers>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     joins: Option<TargetInFile>,
-    /// As `past`. 0: made by an earlier release.
+    /// Earlier releases drop this field too. 0 if an earlier release created the directory.
     #[serde(default, skip_serializing_if = "is_zero")]
     made_at_level: u32,
 }
@@ -93,24 +95,25 @@ struct TargetInFile {
     address: String,
 }
 
-/// What a node remembers of its setting `peers`.
+/// The persisted history of the `peers` setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownPeers {
-    /// The list that it has served with, whoever answered there.
+    /// The list with which the node has served clients, regardless of the clusters that responded
+    /// there.
     pub(crate) served: Vec<String>,
-    /// Those of the list that are members or were.
+    /// The listed addresses that are or were members.
     pub(crate) members: BTreeSet<String>,
 }
 
-/// The cluster that a node was told to join.
+/// The cluster that an operator told the node to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) cluster: u64,
-    /// Where a member of it was.
+    /// The peer address of one of its members.
     pub(crate) address: String,
 }
 
-/// A node's identity and where it is kept.
+/// A node's identity and the path of its file.
 #[derive(Debug, Clone)]
 pub struct Identity {
     path: PathBuf,
@@ -123,8 +126,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads the identity of a data directory, or makes a new one in an empty one, and counts a
-    /// start. Blocking.
+    /// Reads the identity of a data directory, or creates one in an empty directory, and increments
+    /// the start counter. Blocking.
     ///
     /// # Errors
     /// [`IdentityError`] when the directory cannot be trusted or written.
@@ -132,10 +135,10 @@ impl Identity {
         Self::open_on(&Host::default(), data_dir, SecretSource::Generated)
     }
 
-    /// As [`Identity::open`], on what the node stands on.
+    /// Opens the identity like [`Identity::open`], using `host` for random numbers.
     ///
     /// # Errors
-    /// As [`Identity::open`].
+    /// Fails like [`Identity::open`].
     pub(crate) fn open_on(
         host: &Host,
         data_dir: &Path,
@@ -173,7 +176,7 @@ impl Identity {
     }
 
     fn new(path: PathBuf, node_id: NodeId) -> Self {
-        // JSON and the wire treat 0 as "none".
+        // JSON and the peer protocol treat 0 as "none".
         let node_id = node_id.max(1);
         let past = Some(KnownPeers::default());
         let made_at = FEATURE_LEVEL;
@@ -185,7 +188,7 @@ impl Identity {
     fn set_aside(&self, data_dir: &Path, secret: SecretSource) -> Result<(), IdentityError> {
         let aside = self.aside();
         layout::set_aside(data_dir, &aside, secret)?;
-        // Durable with the names of the directory.
+        // This write also syncs the directory, which makes the moved names durable.
         Self { path: aside.join(FILE), target: None, ..self.clone() }.write()?;
         let synced = File::open(data_dir).and_then(|dir| dir.sync_all());
         synced.map_err(|source| MoveError { path: data_dir.to_owned(), source })?;
@@ -193,15 +196,16 @@ impl Identity {
         Ok(())
     }
 
-    /// Where what it has is kept when it gives it up.
+    /// Returns the directory into which this node's data is set aside.
     pub(crate) fn aside(&self) -> PathBuf {
         self.path.with_file_name(format!("{GIVEN_UP}{:016x}", self.node_id))
     }
 
-    /// Reads the identity of a data directory, if it has one, and counts no start. Blocking.
+    /// Reads the identity of a data directory, if any, without incrementing the start counter.
+    /// Blocking.
     ///
     /// # Errors
-    /// [`IdentityError`] when it cannot be read or is none.
+    /// [`IdentityError`] if the file is unreadable or malformed.
     pub fn read(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let path = data_dir.join(FILE);
         match fs::read(&path) {
@@ -241,21 +245,22 @@ impl Identity {
         })
     }
 
-    /// Marks a data directory that a restore is about to fill: until [`Identity::end_restoring`] no
-    /// node starts on it.
+    /// Marks a data directory as being restored. No node starts on it until
+    /// [`Identity::end_restoring`].
     ///
     /// # Errors
-    /// [`IdentityError::Io`].
+    /// [`IdentityError::Io`] if a file operation fails.
     pub(crate) fn begin_restoring(data_dir: &Path) -> Result<(), IdentityError> {
         let path = data_dir.join(RESTORING);
         let marked = File::create(&path).and_then(|_| File::open(data_dir)?.sync_all());
         marked.map_err(|source| IdentityError::Io { op: "write", path, source })
     }
 
-    /// Makes the directory a node's, of a cluster, by one rename: all else in it is there.
+    /// Completes a restore by atomically renaming the marker to the identity file. All other files
+    /// must be in place.
     ///
     /// # Errors
-    /// [`IdentityError::Io`].
+    /// [`IdentityError::Io`] if a file operation fails.
     pub(crate) fn end_restoring(
         data_dir: &Path,
         node_id: NodeId,
@@ -302,30 +307,31 @@ impl Identity {
         })
     }
 
-    /// This node.
+    /// Returns this node's ID.
     #[must_use]
     pub const fn node_id(&self) -> NodeId {
         self.node_id
     }
 
-    /// The cluster it belongs to, once it does.
+    /// Returns the cluster ID, or `None` before the node bootstraps or joins a cluster.
     #[must_use]
     pub const fn cluster_id(&self) -> Option<u64> {
         self.cluster_id
     }
 
-    /// How often it was started, this time included.
+    /// Returns the number of starts, including the current one.
     #[must_use]
     pub const fn starts(&self) -> u64 {
         self.starts
     }
 
-    /// The feature level of the release that made this data directory; 0 when it did not say.
+    /// Returns the feature level of the release that created the data directory, or 0 if it was not
+    /// recorded.
     pub(crate) const fn made_at(&self) -> u32 {
         self.made_at
     }
 
-    /// Writes the cluster id, once: on founding or joining.
+    /// Persists the cluster ID. Called once, when the node bootstraps or joins a cluster.
     ///
     /// # Errors
     /// [`IdentityError::Io`] when it cannot be written.
@@ -335,24 +341,24 @@ impl Identity {
         self.write()
     }
 
-    /// What it knows of its setting `peers`; `None`: an earlier release ran here last.
+    /// Returns the history of the `peers` setting, or `None` if an earlier release ran here last.
     pub(crate) const fn past(&self) -> Option<&KnownPeers> {
         self.past.as_ref()
     }
 
-    /// Keeps that.
+    /// Persists the history of the `peers` setting.
     pub(crate) fn remember(&mut self, past: KnownPeers) -> Result<(), IdentityError> {
         self.past = Some(past);
         self.write()
     }
 
-    /// The cluster that it was told to join and is no member of yet.
+    /// Returns the cluster that the node was told to join and has not joined yet.
     pub(crate) const fn target(&self) -> Option<&Target> {
         self.target.as_ref()
     }
 
-    /// Has it join that cluster: at once if it belongs to none, else from its next start on, which
-    /// sets aside what it has.
+    /// Persists the cluster to join. A node without a cluster joins immediately. Otherwise, its
+    /// next start sets the data aside and then joins.
     pub(crate) fn seek(&mut self, target: Target) -> Result<(), IdentityError> {
         if self.cluster_id.is_some()
             && let Some(data_dir) = self.path.parent()
@@ -365,20 +371,22 @@ impl Identity {
     }
 }
 
-/// Whether a restore into a directory without an identity was cut off.
+/// Returns whether a directory without an identity holds an interrupted restore.
 pub(crate) fn is_half_restored(data_dir: &Path) -> bool {
     data_dir.join(RESTORING).exists()
 }
 
-/// Files up to this size in bytes keep as much room beside them.
+/// Files up to this size keep a spare file of the same size, to reserve disk space.
 const SMALL_BYTES: usize = 4096;
 
-/// Replaces a file so that a crash leaves the old or the new one: write beside it, fsync, rename,
-/// fsync the directory. A small file changes places with the old one, whose room serves the next time:
-/// so a node starts on a full disk, too. Its clients read, and it may be the one to make room.
+/// Replaces a file atomically: writes a temporary file, fsyncs it, renames it and fsyncs the
+/// directory.
+///
+/// A small file is exchanged with the old one, whose blocks serve the next write. A node can
+/// therefore start on a full disk, serve reads, and possibly free space.
 ///
 /// # Errors
-/// Whatever the file system says.
+/// Returns the file system's error.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = path.with_extension("tmp");
     write_over(&beside, bytes)?;
@@ -390,13 +398,14 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
     sync_directory_of(path)?;
     if is_small && !is_exchanged {
-        // The first time, or the file system cannot exchange. Without room only a start on a full disk fails.
+        // This is the first write, or the file system cannot exchange files. Without the spare,
+        // only a start on a full disk fails.
         drop(fs::write(beside, bytes));
     }
     Ok(())
 }
 
-/// Needs no new room for what an older file had.
+/// Overwrites a file in place, reusing its blocks.
 fn write_over(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut options = File::options();
     options.create(true).write(true).truncate(false);
@@ -436,7 +445,7 @@ mod tests {
         fs::write(dir.path().join("LOCK"), b"").unwrap();
         let target = Target { cluster: 9, address: "b:1".to_owned() };
         old.seek(target.clone()).unwrap();
-        // As if it had been killed in the middle.
+        // Simulate a crash in the middle of the move.
         fs::create_dir(old.aside()).unwrap();
         fs::write(old.aside().join("sled"), b"moved already").unwrap();
 
@@ -446,11 +455,11 @@ mod tests {
         assert!(!dir.path().join("raft").exists() && dir.path().join("LOCK").exists());
         assert_eq!(fs::read(old.aside().join("raft/segment")).unwrap(), b"entries");
         assert!(old.aside().join("sled").exists());
-        // Whoever wants it back starts a node there.
+        // A node can start on the data that was set aside.
         let kept = Identity::open(&old.aside()).unwrap();
         assert_eq!((kept.node_id(), kept.cluster_id()), (old.node_id(), Some(7)));
 
-        // Once it is a member, there is nothing to join any more.
+        // Becoming a member clears the join target.
         new.set_cluster(9).unwrap();
         let again = Identity::open(dir.path()).unwrap();
         assert_eq!((again.node_id(), again.target()), (new.node_id(), None));

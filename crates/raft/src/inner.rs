@@ -1,5 +1,6 @@
-//! The parts of a node, and what can be said only with several of them at hand. What they do together is in
-//! the files of their subjects, such as [`crate::propose`]; no part knows of the whole.
+//! The components of a node, and the queries that span several of them. Operations on them are in
+//! the module of their subject, such as [`crate::propose`]. No component refers back to the whole
+//! node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,14 +39,14 @@ use crate::spaces::Spaces;
 use crate::timing::Timing;
 use crate::types::{LogIndex, NodeId};
 
-/// Entries that a ready node may be behind what it knows to be committed.
+/// Maximum number of committed entries that a ready node may have left to apply.
 const READY_LAG_ENTRIES: u64 = 1000;
-/// A leader that no majority has answered for so long is not ready.
+/// A leader that has had no response from a majority for this long is not ready.
 const LEASE: Duration = Duration::from_secs(3);
-/// Longest that handing leadership over may take.
+/// Timeout of a leadership transfer.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 
-/// The parts of a node. Peers' calls and the node's handle share it.
+/// The components of a node, shared by the node's handle and the peer service.
 pub(crate) struct Inner {
     pub(crate) id: NodeId,
     pub(crate) myself: Arc<Myself>,
@@ -72,23 +73,23 @@ pub(crate) struct Inner {
     pub(crate) decision: Decision,
     pub(crate) started: Instant,
     pub(crate) was_ready: AtomicBool,
-    /// How many entries this node has to apply before it knows what there is. 0 for one that began with a state;
-    /// `u64::MAX` until a leader has told.
+    /// The number of entries that this node must apply before its state is valid. 0 if it started
+    /// with a state, and `u64::MAX` until a leader reports its commit index.
     pub(crate) missing: AtomicU64,
     pub(crate) introductions: Introductions,
-    /// Taken by whoever changes the members.
+    /// Held during a membership change.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// Taken by whoever builds a snapshot.
+    /// Held while a snapshot is built.
     pub(crate) snapshotting: tokio::sync::Mutex<()>,
-    /// Snapshots that are sent, and the one that is received.
+    /// The outgoing snapshot transfers. `receiver` handles the incoming one.
     pub(crate) underway: Arc<Underway>,
     pub(crate) receiver: Arc<Receiver>,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
-    /// Where backups are kept that are being fetched.
+    /// The directory of backups that await download.
     pub(crate) backups: std::path::PathBuf,
     pub(crate) runtime: Mutex<Option<tokio::runtime::Runtime>>,
-    /// Keeps the data directory to this process.
+    /// The exclusive lock on the data directory.
     pub(crate) _lock: std::fs::File,
 }
 
@@ -102,7 +103,7 @@ impl fmt::Debug for Inner {
 }
 
 impl Inner {
-    /// What this node stands on.
+    /// Returns the operating system or simulation that this node runs on.
     pub(crate) fn host(&self) -> &Host {
         &self.myself.credentials.host
     }
@@ -118,7 +119,7 @@ impl Inner {
         (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
     }
 
-    /// How many entries are applied here, and how many are known to be committed.
+    /// Returns the number of entries applied, and the number known to be committed.
     fn progress(&self) -> (u64, u64) {
         let metrics = self.raft.data_metrics().borrow_watched().clone();
         let next = |index: Option<LogIndex>| index.map_or(0, |index| index + 1);
@@ -126,7 +127,8 @@ impl Inner {
         (next(metrics.last_applied.map(|id| id.index)), next(committed))
     }
 
-    /// Whether what is here was the cluster's state once.
+    /// Returns whether the local state was the cluster's state at some point. False while a node
+    /// that started empty catches up.
     pub(crate) fn has_state(&self) -> bool {
         let mut missing = self.missing.load(Ordering::Relaxed);
         if missing == 0 {
@@ -147,7 +149,7 @@ impl Inner {
     pub(crate) fn is_ready(&self) -> bool {
         let (applied, committed) = self.progress();
         let lag = committed.saturating_sub(applied);
-        // A disk that takes nothing keeps this node behind for as long as the others go on.
+        // With a full or stalled disk, the lag only grows, so none is tolerated.
         let is_stuck = self.log.space() == Space::Spent || self.log.busy_for() >= LEASE;
         let most = if is_stuck { 0 } else { READY_LAG_ENTRIES };
         let has_leader = self.leader.borrow().is_some();
@@ -155,8 +157,9 @@ impl Inner {
         self.has_state() && lag <= most && has_leader && self.has_majority() && may_serve
     }
 
-    /// Whether a majority has answered this leader lately; true for whoever does not lead, and for
-    /// the only voter. A leader without its majority is none, whatever it still calls itself.
+    /// Returns whether a majority has recently acknowledged this leader. Always true on a
+    /// non-leader and on the only voter. A leader without a majority must not act as one, whatever
+    /// its Raft state.
     pub(crate) fn has_majority(&self) -> bool {
         let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
         let Some(acknowledged) = acknowledged else { return true };
@@ -176,7 +179,7 @@ impl Inner {
         self.await_successor().await;
     }
 
-    /// Waits until another node leads, for so long as that may take.
+    /// Waits until another node leads, or until the transfer times out.
     pub(crate) async fn await_successor(&self) {
         let mut leaders = self.leader.subscribe();
         let moved = leaders.wait_for(|leader| leader.as_ref().is_some_and(|l| l.id != self.id));

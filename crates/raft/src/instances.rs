@@ -1,7 +1,8 @@
-//! Keeps this node's copies of the other nodes' ephemeral instances up. Each other node is asked for
-//! what came after the version that is here, and answers when there is something; the questions
-//! carry the beats that came here for its clients. Who does not answer is silent, and its clients
-//! belong to whom they turn to next. None of this waits for a majority.
+//! Replicates the other nodes' ephemeral instances to this node, without Raft or a quorum.
+//!
+//! This node long-polls each peer for the changes after the version that it has. The requests also
+//! carry the heartbeats that this node received for the peer's clients. A peer that does not
+//! respond is marked silent, and its clients move to the node that they contact next.
 
 mod known;
 
@@ -30,92 +31,96 @@ use crate::machine::Replica;
 use crate::peers::Peers;
 use crate::types::{Member, NodeId};
 
-/// How often the list of members and the ages of instances are looked at.
+/// Interval at which the member list and instance expiry are checked.
 const EVERY: Duration = Duration::from_secs(1);
-/// The same while this node does not know the other nodes' instances yet.
+/// The shorter check interval until this node has synced the other nodes' instances.
 const AT_FIRST: Duration = Duration::from_millis(50);
-/// How long a node without news lets others wait: also how long a beat may be under way.
+/// Time for which a node without changes holds a sync request. It also bounds the delay of a
+/// forwarded heartbeat.
 const HELD: Duration = Duration::from_secs(1);
-/// For an answer beyond that.
+/// Additional time allowed for a response.
 const SLACK: Duration = Duration::from_secs(2);
-/// Between questions to a node that has news all the time: one costs both nodes as much as several
-/// registrations do, and subscribers are told of such services every 100 ms.
+/// Minimum interval between requests to a peer that changes constantly. One request costs both
+/// nodes as much as several registrations, and subscribers of such services are notified every 100
+/// ms.
 const PACE: Duration = Duration::from_millis(50);
-/// Between questions to a node that does not answer.
+/// Retry delay for a peer that does not respond.
 const AGAIN: Duration = Duration::from_millis(250);
-/// Without an answer a node counts as silent after this.
+/// Time without a response after which a peer is marked silent.
 const SILENT: Duration = Duration::from_secs(1);
-/// For what other nodes have that is not here yet.
+/// Timeout for fetching the peers' latest changes on demand.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// When a look at instances is so late, this process was stopped.
+/// A check that is overdue by this much means that the process was paused.
 const STOPPED: Duration = Duration::from_secs(2);
-/// Clients whose requests waited meanwhile give them up until then.
+/// Time after a pause within which clients abandon the requests that stalled during it.
 const LATE: Duration = Duration::from_secs(5);
-/// How long a node that has a leader waits for the others to say what they know,
+/// Time for which a node with a leader waits for its peers' instances at startup.
 const SETTLE: Duration = Duration::from_secs(3);
-/// and one that has none, before it believes what it knows itself.
+/// Time after which a node without a leader falls back to its cached instances.
 const ALONE: Duration = Duration::from_secs(10);
-/// Instances of a silent node go after this, unless their clients were heard elsewhere. nacos-sdk-python
-/// registers anew only every 30 s, and passes one turn over when it is not connected again by then.
+/// Time after which a silent node's instances are removed, unless their clients appear on another
+/// node. nacos-sdk-python registers again only every 30 s, and skips a turn if it has not
+/// reconnected by then.
 const GRACE: Duration = Duration::from_secs(45);
-/// Those that are held back go after this, as all do in the reference.
+/// Time after which held-back instances are removed too. Nacos removes all instances after this
+/// time.
 const LONGEST: Duration = Duration::from_secs(180);
 
-/// What is asked of the node that keeps a set, or knows one.
+/// A sync request to the node that owns an instance set or has a copy of it.
 #[derive(Debug, Serialize, Deserialize)]
 enum Question {
-    /// What came after this version of its own set: a [`Delta`]. With the beats for its clients that
-    /// came to who asks, by the versions of their records.
+    /// Waits for changes to the node's own set after `known`, and returns a [`Delta`]. `beats`
+    /// lists the record versions of the node's clients whose heartbeats the sender received.
     News { known: Written, beats: Vec<u64> },
-    /// The same at once, also when there is nothing new.
+    /// Like `News`, but returns immediately even without changes.
     Now { known: Written },
-    /// The sets that nobody keeps up any more: [`Silent`]. Those that who asks had before its start
-    /// are among them, even if nobody has missed it yet.
+    /// Lists the sets that have lost their owner, as [`Silent`]. These include the sender's sets
+    /// from before its restart, even if its absence went unnoticed.
     Silent { own: SetId },
-    /// A part of any set: a [`Delta`], or no bytes.
+    /// Returns part of any set as a [`Delta`], or an empty response.
     Part { set: SetId, since: u64 },
 }
 
-/// The sets of a node that nobody keeps up any more.
+/// The sets on a node that have lost their owner.
 #[derive(Debug, Serialize, Deserialize)]
 struct Silent {
-    /// The set that it keeps itself.
+    /// The responding node's own set.
     own: SetId,
-    /// Whether the node knows what there is: one that has just started does not.
+    /// Whether the node has finished its initial sync.
     is_settled: bool,
-    /// And for how many milliseconds.
+    /// Each ownerless set, with the milliseconds since its owner went silent.
     sets: Vec<(SetId, u64)>,
 }
 
-/// Keeps the copies, and knows how good they are.
+/// The replicator of ephemeral instances, and its sync status.
 pub(crate) struct Instances {
     peers: Arc<Peers>,
     registry: Arc<Registry>,
     clock: Arc<Clock>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Where the known instances are written.
+    /// The directory of the instance cache file.
     directory: PathBuf,
     held_back_percent: usize,
-    /// Whether this node has heard what the others know, or has waited long enough.
+    /// Whether the initial sync has finished or timed out.
     settled: watch::Sender<bool>,
-    /// Whether it has heard that, or was in touch with them for long enough.
+    /// Whether this node has synced with all peers, or has been ready for `SETTLE`.
     is_informed: AtomicBool,
-    /// Whether a node that kept running has told this one what there is.
+    /// Whether this node has received the sets of a peer that kept running.
     has_learnt: AtomicBool,
     held_back: AtomicUsize,
-    /// When instances were looked at last, and all that the others knew was here.
+    /// The time of the last check at which this node was up to date with its peers.
     looked: watch::Sender<Instant>,
-    /// The last time that this process was stopped.
+    /// The last pause of this process.
     stopped: Mutex<Option<Stop>>,
 }
 
-/// A time during which this process did nothing.
+/// A period during which this process was paused.
 #[derive(Debug, Clone, Copy)]
 struct Stop {
-    /// When it was last seen to run,
+    /// The last time that the process was seen running.
     began: Instant,
-    /// and when it was found to run again.
+    /// The time at which the process was found running again.
     ended: Instant,
 }
 
@@ -147,23 +152,25 @@ impl Instances {
         &self.peers.myself.credentials.host
     }
 
-    /// Whether this node knows the others' instances.
+    /// Returns whether the initial sync has finished or timed out.
     pub(crate) fn is_settled(&self) -> bool {
         *self.settled.borrow()
     }
 
-    /// Whether it does, and not only for want of others to ask.
+    /// Returns whether this node is in sync with its peers, rather than relying on its cache for
+    /// lack of peers.
     pub(crate) fn is_informed(&self) -> bool {
         self.is_informed.load(Ordering::Relaxed) && self.is_current()
     }
 
-    /// See [`crate::node::Node::grace`].
+    /// Returns the grace period of disconnected clients. See [`crate::node::Node::grace`].
     pub(crate) fn grace(&self) -> Duration {
         let since = self.stopped_since();
         since.map_or(Duration::ZERO, |since| GRACE.saturating_sub(since.elapsed()))
     }
 
-    /// Waits until this node knows the others' instances, or until the deadline.
+    /// Waits until the initial sync, and the catch-up after a pause, have finished, or until the
+    /// deadline.
     pub(crate) async fn settled(&self, deadline: Instant) {
         let mut settled = self.settled.subscribe();
         drop(timeout_at(deadline, settled.wait_for(|settled| *settled)).await);
@@ -171,7 +178,8 @@ impl Instances {
         drop(timeout_at(deadline, looked.wait_for(is_recent)).await);
     }
 
-    /// Instances that are kept although their node is long lost, because they are so many.
+    /// Returns the number of instances that outlive their unreachable node because they are too
+    /// large a share of their service.
     pub(crate) fn held_back(&self) -> usize {
         self.held_back.load(Ordering::Relaxed)
     }
@@ -180,12 +188,12 @@ impl Instances {
         Duties::new(self.peers.id, self.live())
     }
 
-    /// Whether this process went on all the time, or has caught up since.
+    /// Returns whether this process has run without a pause, or has caught up since the last one.
     pub(crate) fn is_current(&self) -> bool {
         is_recent(&self.looked.borrow())
     }
 
-    /// Since when this process had been stopped, if it has only just gone on.
+    /// Returns the start of the last pause, if the process has only just resumed.
     fn stopped_since(&self) -> Option<Instant> {
         let looked = *self.looked.borrow();
         if !is_recent(&looked) {
@@ -196,7 +204,7 @@ impl Instances {
     }
 }
 
-/// Whether no look at instances is overdue since this one.
+/// Returns whether the check after the one at `looked` is not yet overdue.
 fn is_recent(looked: &Instant) -> bool {
     looked.elapsed() <= EVERY + STOPPED
 }
@@ -207,7 +215,7 @@ impl Instances {
         members.filter(|id| self.registry.is_kept(*id)).collect()
     }
 
-    /// Runs until the node stops.
+    /// Runs a sync task for each peer and expires instances, until the node stops.
     pub(crate) async fn keep(
         self: Arc<Self>,
         runtime: tokio::runtime::Handle,
@@ -246,7 +254,7 @@ impl Instances {
             let all: Vec<NodeId> = members.keys().copied().collect();
             registry.keep_only(&all, now);
             if !self.is_current() {
-                // Beats came elsewhere meanwhile, and clients went there.
+                // During the pause, heartbeats and clients went to other nodes.
                 let began = *self.looked.borrow();
                 self.stopped.lock().replace(Stop { began, ended: now });
                 self.catch_up_after_stop(&all).await;
@@ -259,7 +267,7 @@ impl Instances {
                 continue;
             }
             ready_since = if is_ready() { ready_since.or(Some(now)) } else { None };
-            // A node that has just started does not know of the members yet.
+            // A node that has just started does not know the members yet.
             let has_all = all.contains(&self.peers.id) && registry.has_all(&all);
             let is_informed = has_all || ready_since.is_some_and(|since| now >= since + SETTLE);
             if is_informed || now >= started + ALONE {
@@ -273,13 +281,13 @@ impl Instances {
         if *self.settled.borrow() {
             return;
         }
-        // When others kept running, what is here is as old as it is.
+        // If peers kept running, the age of the cache file counts toward expiry.
         let has_learnt = self.has_learnt.load(Ordering::SeqCst);
         self.load(has_learnt.then_some(LONGEST)).await;
         self.settled.send_replace(true);
     }
 
-    /// What time does to instances.
+    /// Expires instances, including those of silent nodes.
     fn tend(&self, now: Instant) {
         let registry = &self.registry;
         registry.look(now);
@@ -289,14 +297,15 @@ impl Instances {
         self.held_back.store(held_back, Ordering::Relaxed);
     }
 
-    /// Fetches what the others have at this moment. Those that do not answer are left out.
+    /// Fetches the peers' latest changes. Skips peers that do not respond.
     pub(crate) async fn catch_up(&self) {
         let others = self.live().into_iter().filter(|id| *id != self.peers.id);
         let all = join_all(others.map(|id| self.catch_up_with(id)));
         drop(timeout(CATCH_UP, all).await);
     }
 
-    /// The stop may have ended the connections to the others: who does not answer is asked again.
+    /// Catches up after a pause. Retries failed peers, because the pause may have broken the
+    /// connections.
     async fn catch_up_after_stop(&self, nodes: &[NodeId]) {
         let others = nodes.iter().copied().filter(|id| *id != self.peers.id);
         let all = join_all(others.map(async |id| {
@@ -307,7 +316,7 @@ impl Instances {
         drop(timeout(CATCH_UP, all).await);
     }
 
-    /// True when nothing is left to ask for.
+    /// Fetches a peer's latest changes. Returns whether the local copy is now complete.
     async fn catch_up_with(&self, id: NodeId) -> bool {
         let registry = &self.registry;
         let question = Question::Now { known: registry.known_of(id) };
@@ -316,14 +325,14 @@ impl Instances {
         part.is_some_and(|part| registry.take(part, Instant::now()))
     }
 
-    /// Keeps up with one node for as long as it is a member.
+    /// Syncs with one peer for as long as it is a member.
     async fn follow(self: Arc<Self>, id: NodeId) {
         let registry = &self.registry;
         let mut heard = Instant::now();
         let mut learnt = None;
         loop {
             let known = registry.known_of(id);
-            // Whoever has started knows from its file what others may have missed.
+            // A restarted peer may have sets in its cache file that this node missed.
             if learnt.is_none_or(|learnt| learnt < known.set) {
                 learnt = self.learn(id).await.ok().flatten();
             }
@@ -335,7 +344,7 @@ impl Instances {
                     heard = Instant::now();
                     let is_complete = registry.take(delta, heard);
                     if is_complete {
-                        // A node without news has let this one wait already.
+                        // If the peer had no changes, it has already held the request for longer.
                         sleep_until(asked + PACE).await;
                     }
                 }
@@ -346,7 +355,8 @@ impl Instances {
                             why,
                             "cannot sync ephemeral instances from peer"
                         );
-                        // This process may have been stopped itself.
+                        // This process may have been paused itself, so limit how far the silence is
+                        // backdated.
                         let now = Instant::now();
                         let least = now.checked_sub(HELD + SLACK + SILENT).unwrap_or(now);
                         registry.fell_silent(id, heard.max(least));
@@ -357,8 +367,8 @@ impl Instances {
         }
     }
 
-    /// Asks a node what it knows of sets that nobody keeps up any more, such as this node's own of
-    /// before its start. Gives the set that it keeps itself once it has all that it can know.
+    /// Fetches a peer's ownerless sets, such as this node's own from before its restart. Returns
+    /// the peer's own set once the peer has finished its initial sync.
     async fn learn(&self, id: NodeId) -> Result<Option<SetId>, String> {
         let question = Question::Silent { own: self.registry.me() };
         let silent = self.ask(id, &question).await?;
@@ -393,7 +403,7 @@ impl Instances {
         answer.map_err(|_| "request timed out".to_owned())?
     }
 
-    /// Answers what another node asks of instances.
+    /// Handles a peer's sync request.
     pub(crate) async fn answer(&self, question: &[u8]) -> Result<Bytes, String> {
         let question = serde_json::from_slice(question).map_err(|error| error.to_string())?;
         let registry = &self.registry;
@@ -419,8 +429,8 @@ impl Instances {
     }
 }
 
-/// What this node takes care of: each that answers does a part of what is to be done by one. Equal ones are
-/// the same part.
+/// This node's share of the work that the live nodes divide among themselves. Equal values describe
+/// the same share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duties {
     nodes: Vec<NodeId>,
@@ -428,21 +438,21 @@ pub struct Duties {
 }
 
 impl Duties {
-    /// Those of one node, where these answer.
+    /// Creates the share of node `this`, given the live `nodes`.
     #[must_use]
     pub const fn new(this: NodeId, nodes: Vec<NodeId>) -> Self {
         Self { nodes, this }
     }
 
-    /// Whether something by this name is among them.
+    /// Returns whether the work item with this name is assigned to this node.
     #[must_use]
     pub fn include(&self, name: &str) -> bool {
         owner(name, &self.nodes) == Some(self.this)
     }
 }
 
-/// Which of the nodes takes care of something: all that know of the same nodes say the same, and when
-/// one comes or goes, only what was its changes hands (rendezvous hashing).
+/// Assigns a work item to a node by rendezvous hashing. Nodes with the same list agree, and when a
+/// node joins or leaves, only its own items move.
 fn owner(name: &str, nodes: &[NodeId]) -> Option<NodeId> {
     let weight = |node: &NodeId| {
         let mut hash = 0xcbf2_9ce4_8422_2325 ^ node;

@@ -1,4 +1,4 @@
-//! The leader this node knows, as one small watched value; and a leader's resignation.
+//! Publishes the current leader as a watched value, and makes a restarted leader step down.
 
 use std::io;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::machine::Raft;
 use crate::met::Met;
 use crate::types::{LogIndex, Member, NodeId, Vote};
 
-/// How often a leader that no majority has answered looks again: that answers grow old is an event
-/// of the clock alone.
+/// Poll interval of a leader that no majority has acknowledged yet. The passing of time raises no
+/// event.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A leader that has not called for so many of the longest election timeouts is gone: without a majority nobody
-/// stands for election, and no event says so.
+/// A leader counts as lost after this many maximum election timeouts without contact. Without a
+/// quorum no election starts, so no event reports the loss.
 const SILENT_FOR: u32 = 4;
 
 /// A leader and the term it leads.
@@ -34,14 +34,15 @@ pub(crate) struct Leader {
     pub(crate) member: Member,
 }
 
-/// What calls of leaders tell this process, whatever becomes of what they bring.
+/// The record of leader contact, updated whether or not the request is accepted.
 #[derive(Debug)]
 pub(crate) struct Called {
-    /// The highest term of a leader that has called.
+    /// The highest term of any leader that has contacted this process.
     term: watch::Sender<u64>,
-    /// When one called last, and how far the cluster had agreed then.
+    /// The time of the last contact, and the commit index reported so far.
     last: Mutex<(Instant, Option<LogIndex>)>,
-    /// Told of each call: after a silence the same leader may call again in the same term.
+    /// Notified on each contact, because the same leader may return in the same term after a
+    /// silence.
     again: Notify,
 }
 
@@ -67,7 +68,7 @@ impl Called {
         self.again.notify_one();
     }
 
-    /// The last entry that is known to be committed, whether or not it has come here.
+    /// Returns the last index known to be committed, even if that entry has not arrived here.
     pub(crate) fn committed(&self) -> Option<LogIndex> {
         self.last.lock().1
     }
@@ -79,7 +80,8 @@ impl Called {
 
 /// Follows openraft's metrics and publishes each change of leader. Ends with `stop`.
 ///
-/// A stored vote alone tells who led before a restart, not who leads: that one has `called`.
+/// A stored vote only identifies the leader from before a restart. A leader is published only after
+/// it has contacted this process, as recorded in `called`.
 pub(crate) async fn follow(
     raft: Raft,
     id: NodeId,
@@ -93,8 +95,8 @@ pub(crate) async fn follow(
     let acknowledged = raft.data_metrics();
     let patience = Duration::from_millis(raft.config().election_timeout_max) * SILENT_FOR;
     loop {
-        // A restarted leader leads on until it hears of another; but only a majority that
-        // answered in this process makes it one.
+        // A restarted leader keeps its Raft state until it learns of another. It counts as leader
+        // only after a majority has acknowledged this process.
         let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
         let heard_term = *heard.borrow_and_update();
         let (mut looks_again, mut is_silent) = (None, false);
@@ -104,7 +106,7 @@ pub(crate) async fn follow(
                 looks_again = Some(LOOK_EVERY);
             }
             let term = metrics.vote.leader_id.term;
-            // A candidate's vote is its own, and says nothing of who leads.
+            // A candidate votes for itself, so its vote does not identify the leader.
             let is_sure = match metrics.state {
                 ServerState::Leader => is_acknowledged,
                 ServerState::Follower | ServerState::Learner => {
@@ -144,7 +146,7 @@ pub(crate) async fn follow(
 
 fn tell(before: Option<&Leader>, now: Option<&Leader>, me: NodeId) {
     match now {
-        // It has moved.
+        // Only the leader's address changed.
         Some(Leader { id, term, .. })
             if before.is_some_and(|before| (before.id, before.term) == (*id, *term)) => {}
         Some(Leader { id, term, .. }) if *id == me => tracing::info!(term, "became leader"),
@@ -160,13 +162,12 @@ fn tell(before: Option<&Leader>, now: Option<&Leader>, me: NodeId) {
     }
 }
 
-/// A node that led when it ended never leads on in that term.
+/// Makes sure that a node that was the leader when it stopped never resumes leading in that term.
 ///
-/// openraft would take up the stored leadership where it was left. But a leader sends entries to
-/// its followers while its own disk is still writing them: what was lost here may live on there
-/// under the same term and index, and new entries under those log ids would make the logs differ
-/// for ever. So this node votes for itself in the next term, which ends the old one for it, and
-/// stands for election like anyone else.
+/// openraft would resume the stored leadership. But a leader sends entries to its followers before
+/// they are durable on its own disk. An entry lost here may survive on a follower, and a new entry
+/// with the same term and index would make the logs diverge permanently. The node therefore votes
+/// for itself in the next term, which ends the old one, and takes part in a normal election.
 pub(crate) async fn resign(log: &mut LogStore, id: NodeId) -> io::Result<()> {
     let Some(vote) = log.get_log_reader().await.read_vote().await? else { return Ok(()) };
     if !vote.committed || vote.leader_id.voted_for != id {

@@ -1,5 +1,5 @@
-//! Agreement of Quorate: the Raft log, the state machine adapter, snapshots, the peer service,
-//! forwarding and reads. It moves commands and decides nothing by what is in them.
+//! Quorate's consensus layer: the Raft log, the state machine adapter, snapshots, the peer service,
+//! write forwarding and linearizable reads. It replicates commands without interpreting them.
 
 pub mod ask;
 pub mod backup;

@@ -1,8 +1,9 @@
-//! The state machine: entry → store → announce queue → answer, in index order; nothing else.
+//! The Raft state machine. It applies entries to the store in index order, queues change
+//! notifications, and replies to proposers.
 //!
-//! The order inside a chunk is never changed: the state is readable, then the changed keys are
-//! queued for announcing, then proposers get their replies. The disk is told last and nothing
-//! waits for it, unless its queue is full.
+//! The order within a chunk is fixed: the state becomes readable, the changed keys are queued for
+//! notification, and then proposers get their replies. The on-disk store is updated last, and
+//! blocks apply only when its queue is full.
 
 use std::collections::VecDeque;
 use std::io;
@@ -33,13 +34,13 @@ use crate::types::{
     Entry, LogId, Record, SnapshotMeta, StoredMembership, TypeConfig, log_id, revision_of, term_of,
 };
 
-/// openraft with this crate's types.
+/// The openraft node, with this crate's types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
-/// Entries applied under one lock at most.
+/// Maximum number of entries applied under one lock acquisition.
 const CHUNK_ENTRIES: usize = 256;
 
-/// What apply works on. Shared with those who read and wait.
+/// The state that apply updates, shared with readers and waiters.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) store: Arc<Store>,
@@ -78,7 +79,7 @@ impl Checkpoints {
 #[derive(Debug)]
 pub(crate) struct Machine(pub(crate) Arc<Replica>);
 
-/// Turns an entry into what apply needs, before the lock is taken.
+/// A log entry that was decoded before taking the store's lock.
 enum Prepared {
     Nothing,
     Members(Bytes),
@@ -101,8 +102,8 @@ fn prepare(store: &Store, entry: Entry) -> io::Result<(LogId, Prepared)> {
     Ok((entry.log_id, prepared))
 }
 
-/// The entries must follow what is applied without a hole: an entry that was left out would make
-/// this replica differ for ever.
+/// Checks that the entries follow the applied state without a gap. A skipped entry would make this
+/// replica diverge permanently.
 fn in_order(applied: Option<(u64, u64)>, prepared: &[(LogId, Prepared)]) -> io::Result<()> {
     let next = applied.map_or(0, |(_, index)| index + 1);
     match (next..).zip(prepared).find(|(want, (id, _))| *want != id.index) {
@@ -114,7 +115,7 @@ fn in_order(applied: Option<(u64, u64)>, prepared: &[(LogId, Prepared)]) -> io::
     }
 }
 
-/// What one chunk did.
+/// The results of applying one chunk.
 #[derive(Default)]
 struct Done {
     replies: Vec<(Option<ProposalId>, Reply)>,
@@ -225,8 +226,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    /// Snapshots are built by [`crate::maintain`], where a full disk is no reason to end the node;
-    /// openraft is told of one that is there already.
+    /// [`crate::maintain`] builds the snapshots, so that a full disk is not fatal. Unless forced,
+    /// this builder only hands openraft an existing snapshot.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let is_built = self.0.snapshots.current().is_some();
         (force || is_built).then(|| self.builder(force))
@@ -261,14 +262,15 @@ impl Machine {
         Builder { state, snapshots: Arc::clone(&self.0.snapshots), host }
     }
 
-    /// Puts a verified state in place and tells everyone who waits for something in it.
+    /// Replaces the state with a verified snapshot, and notifies all affected listeners and
+    /// proposers.
     async fn install(&self, state: State) {
         let applied = &*self.0;
         let fresh = state.clone();
         let old = applied.store.replace(state);
         applied.clock.installed(fresh.header());
-        // Both may take long, and this thread is Raft's: comparing what is watched, and freeing
-        // the state that was.
+        // Comparing the watched keys and freeing the old state can be slow, so neither runs on
+        // Raft's thread.
         let (announce, new) = (Arc::clone(&applied.announce), fresh.clone());
         let compared = applied.host.blocking(move || {
             announce.queue_watched(Instant::now(), |key| old.standing(key) != new.standing(key));
@@ -291,7 +293,7 @@ impl Machine {
     }
 }
 
-/// The log position and members of a state.
+/// Returns the last applied log ID and the membership of a state.
 pub(crate) fn position(state: &State) -> io::Result<(Option<LogId>, StoredMembership)> {
     let header = state.header();
     let members = if header.membership.is_empty() {
@@ -302,7 +304,7 @@ pub(crate) fn position(state: &State) -> io::Result<(Option<LogId>, StoredMember
     Ok((header.applied.map(|(term, index)| log_id(term, index)), members))
 }
 
-/// Gives openraft the current snapshot, or makes one of a frozen state.
+/// A snapshot builder that returns the current snapshot, or writes one from a frozen state.
 #[derive(Debug)]
 pub(crate) struct Builder {
     state: Option<State>,
@@ -321,7 +323,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Writes a frozen state to a file, beside apply.
+/// Writes a frozen state to a snapshot file, concurrently with apply.
 pub(crate) async fn build(
     host: &Host,
     snapshots: Arc<SnapshotDir>,

@@ -1,5 +1,5 @@
-//! Housekeeping of one node: snapshots by bytes and time, purging the log behind them, rebuilding
-//! a store copy that failed.
+//! Background maintenance: takes snapshots by log size and age, purges the log behind them, and
+//! rebuilds a failed on-disk store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,14 +18,14 @@ use crate::problem::{About, Problem};
 use crate::snapshot::BuildFailures;
 use crate::types::{LogIndex, log_id};
 
-/// How often the log's bytes and the time since the last snapshot are looked at: neither is worth an
-/// event for each entry.
+/// Interval at which the log size and snapshot age are polled. Neither justifies an event per
+/// entry.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Pause between rebuilds of a store copy that keeps failing.
+/// Delay between attempts to rebuild a failing on-disk store.
 const REBUILD_PAUSE: Duration = Duration::from_secs(30);
-/// Pause after each part of a large file that is removed: the log's syncs do not wait behind it.
+/// Pause after each step of deleting a large file, so that the log's fsyncs are not delayed.
 const REMOVAL_PACE: Duration = Duration::from_millis(100);
-/// Longest that Raft may take to know of a snapshot.
+/// Timeout for Raft to register a new snapshot.
 const NOTE_LIMIT: Duration = Duration::from_secs(5);
 /// Consecutive failed snapshots that raise an alarm.
 const FAILURES_BEFORE_ALARM: u32 = 3;
@@ -33,13 +33,13 @@ const FAILURES_BEFORE_ALARM: u32 = 3;
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(2);
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 
-/// The task's state.
+/// The state of the maintenance task.
 pub(crate) struct Maintenance {
     inner: Arc<Inner>,
     every_bytes: u64,
     every: Duration,
     keep_bytes: u64,
-    /// Appended when the last snapshot was asked for.
+    /// The log's appended-bytes counter when the last snapshot was requested.
     appended_then: u64,
     asked_at: Instant,
     /// Counts toward the first snapshot of this process.
@@ -104,14 +104,14 @@ impl Maintenance {
             self.snapshot().await;
             self.report_snapshot_failures();
             if self.purge().await.is_err() {
-                // Raft has stopped; the node ends for that reason.
+                // Raft has stopped, which also stops the node.
                 return;
             }
             self.take_turns();
             self.rebuild_store().await;
             if self.inner.receiver.is_left() {
                 let receiver = Arc::clone(&self.inner.receiver);
-                // An error means that it panicked: the next look is another try.
+                // An error means that the sweep panicked. The next iteration retries.
                 drop(self.inner.host().blocking(move || receiver.sweep()).await);
             }
         }
@@ -161,9 +161,9 @@ impl Maintenance {
         self.inner.problems.set(About::Snapshot, problem, Duration::ZERO);
     }
 
-    /// Purges up to the snapshot, but keeps the newest `keep_bytes` of entries, and those that
-    /// follow a snapshot which is being sent. Never past a snapshot whose file and directory were
-    /// fsynced, and is known to be whole.
+    /// Purges the log up to the snapshot, but retains the newest `keep_bytes` of entries and the
+    /// entries after any snapshot being sent. Purges only up to a verified snapshot whose file and
+    /// directory were fsynced.
     async fn purge(&mut self) -> Result<(), Stopped> {
         let Some(snapshot) = self.inner.applied.snapshots.verified() else { return Ok(()) };
         let beyond = |bytes: u64| self.inner.log.index_keeping(bytes).checked_sub(1);
@@ -177,7 +177,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Voters clean their stores on disk one after the other. Nobody waits for a learner.
+    /// Staggers the cleanup of the on-disk store among the voters. Learners need no turn, because
+    /// no write waits for them.
     fn take_turns(&self) {
         let members = self.inner.peers.members().into_iter();
         let mut voters: Vec<_> = members.filter(|(.., votes)| *votes).map(|(id, ..)| id).collect();
@@ -194,7 +195,7 @@ impl Maintenance {
                 "on-disk store suspended: sled/ cannot be written, so new history stays in memory";
             Problem::new(what, "free space on its disk, or check this node's log for the cause")
         });
-        // One that comes back with the next rebuild is none.
+        // No alarm is raised if the next rebuild succeeds.
         self.inner.problems.set(About::Store, problem, REBUILD_PAUSE * 2);
         let waited = self.rebuilt_at.is_none_or(|at| at.elapsed() >= REBUILD_PAUSE);
         if disk.is_suspended() && waited {
@@ -205,14 +206,15 @@ impl Maintenance {
 }
 
 impl Inner {
-    /// Removes what is discarded in these folders, and what an earlier process left there.
+    /// Deletes the discarded files in these directories, including those left by an earlier
+    /// process.
     pub(crate) async fn clear(self: Arc<Self>, folders: Vec<PathBuf>) {
         let mut has_failed = false;
         while !self.stop.is_cancelled() {
             let (inner, folders) = (Arc::clone(&self), folders.clone());
             let clear = move || {
                 let mut pace = || {
-                    // Without room the log waits for this, and has no syncs to be held up.
+                    // On a full disk, the log is waiting for this space and has no fsyncs to delay.
                     if inner.log.space() == Space::Enough {
                         inner.host().pause(REMOVAL_PACE);
                     }
@@ -224,7 +226,7 @@ impl Inner {
             match self.host().blocking(clear).await.flatten() {
                 Ok(()) => has_failed = false,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return,
-                // There will be one again.
+                // Running out of file descriptors is temporary.
                 Err(error) if are_used_up(&error) => {}
                 Err(error) => {
                     if !std::mem::replace(&mut has_failed, true) {
@@ -240,8 +242,8 @@ impl Inner {
         }
     }
 
-    /// Reads the snapshot of which the start read the head alone. One that is damaged has another take
-    /// its place.
+    /// Verifies the snapshot of which startup read only the header, and replaces it if it is
+    /// corrupt.
     pub(crate) async fn verify_snapshot(self: Arc<Self>) {
         let (snapshots, host) = (Arc::clone(&self.applied.snapshots), self.host().clone());
         let is_good = self.host().blocking(move || snapshots.verify_newest(&host)).await;
@@ -252,11 +254,11 @@ impl Inner {
         }
     }
 
-    /// Builds a snapshot of what is applied now, beside apply, and has Raft know it. One at a
-    /// time: who comes while one is built waits for it, and gets one of its own.
+    /// Builds a snapshot of the applied state, concurrently with apply, and registers it with Raft.
+    /// Builds are serialized: a concurrent caller waits and then gets its own snapshot.
     ///
     /// # Errors
-    /// When there is nothing to build, or it cannot be written; nothing changed then.
+    /// Fails without side effects if nothing has been applied or the file cannot be written.
     pub(crate) async fn take_snapshot(&self) -> io::Result<LogIndex> {
         let _one_at_a_time = self.snapshotting.lock().await;
         let state = self.applied.store.freeze();
@@ -269,7 +271,8 @@ impl Inner {
         if self.applied.snapshots.verified() < Some(at) {
             build(self.host(), Arc::clone(&self.applied.snapshots), state).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
-            // Raft takes note of it beside; whoever asked wants to see it in the status.
+            // Raft registers the snapshot asynchronously, and the caller expects to see it in the
+            // status.
             let known = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot >= Some(at);
             let noted = self.raft.wait(Some(NOTE_LIMIT)).metrics(known, "snapshot").await;
             if noted.is_err() {
@@ -283,5 +286,5 @@ impl Inner {
     }
 }
 
-/// Raft takes no more calls.
+/// Raft has stopped and accepts no more calls.
 struct Stopped;

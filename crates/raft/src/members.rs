@@ -1,8 +1,7 @@
-//! The members as they are written down: in the log, in the state and its snapshots, and between nodes.
+//! The serialized form of the membership in the log, the state, snapshots and peer messages.
 //!
-//! This file alone decides what that looks like, whatever openraft makes of its own types. All releases
-//! read and write the same JSON, so that each may be a member beside another: a new form of it needs a
-//! feature level.
+//! This file defines the format independently of openraft's serialization. All releases read and
+//! write the same JSON, so that they can share a cluster. A new format needs a feature level.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{LogIndex, Member, Membership, NodeId, StoredMembership, log_id, term_of};
 
-/// Who is a member, as an entry of the log says it.
+/// The membership in a log entry.
 #[derive(Serialize, Deserialize)]
 struct Members {
-    /// One set of voters, or two while they change: then each has its own majority.
+    /// One voter set, or two during joint consensus, when each needs its own majority.
     configs: Vec<BTreeSet<NodeId>>,
-    /// All members. Who is in no set learns.
+    /// All members. A member that is in no voter set is a learner.
     nodes: BTreeMap<NodeId, Member>,
 }
 
-/// The same with its entry, as the state has it.
+/// The membership with the ID of its log entry, as stored in the state.
 #[derive(Serialize, Deserialize)]
 struct StoredMembers {
     log_id: Option<Position>,
@@ -30,7 +29,7 @@ struct StoredMembers {
 
 #[derive(Serialize, Deserialize)]
 struct Position {
-    /// The term: one leader each.
+    /// The term, which identifies its single leader.
     leader_id: u64,
     index: LogIndex,
 }
@@ -52,20 +51,20 @@ impl TryFrom<Members> for Membership {
     }
 }
 
-/// For an entry of the log.
+/// Encodes the membership for a log entry.
 pub(crate) fn encode(members: &Membership) -> Vec<u8> {
     json(&Members::from(members))
 }
 
-/// Of an entry of the log.
+/// Decodes the membership of a log entry.
 ///
 /// # Errors
-/// `InvalidData` when these are no members.
+/// `InvalidData` if the bytes are not a valid membership.
 pub(crate) fn decode(bytes: &[u8]) -> io::Result<Membership> {
     parse::<Members>(bytes)?.try_into()
 }
 
-/// For the state.
+/// Encodes the membership for the state.
 pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
     let log_id = stored.log_id().as_ref();
     json(&StoredMembers {
@@ -74,10 +73,10 @@ pub(crate) fn encode_stored(stored: &StoredMembership) -> Vec<u8> {
     })
 }
 
-/// Of the state.
+/// Decodes the membership of the state.
 ///
 /// # Errors
-/// As [`decode`].
+/// Fails like [`decode`].
 pub(crate) fn decode_stored(bytes: &[u8]) -> io::Result<StoredMembership> {
     let StoredMembers { log_id: position, membership } = parse(bytes)?;
     let id = position.map(|Position { leader_id, index }| log_id(leader_id, index));
@@ -97,7 +96,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 mod tests {
     use super::*;
 
-    /// What releases 0.1 and 0.2 write of [`members`].
+    /// The encoding of [`members`] in releases 0.1 and 0.2.
     const WRITTEN: &str = concat!(
         r#"{"configs":[[1,2],[2,18446744073709551615]],"nodes":{"#,
         r#""1":{"peer":"10.0.0.1:9849","http":"10.0.0.1:8848","grpc":"10.0.0.1:9848"},"#,
@@ -140,7 +139,7 @@ mod tests {
             "",
             "[]",
             r#"{"configs":[[1]]}"#,
-            // A voter that nobody can find, and voters of whom there is none.
+            // A voter without an address, and an empty voter set.
             r#"{"configs":[[1]],"nodes":{}}"#,
             r#"{"configs":[[]],"nodes":{}}"#,
         ] {

@@ -1,10 +1,10 @@
-//! Whom this node has met: which run of a process goes by a node id, and where it is now.
+//! Tracks the incarnation and current address of each peer's node ID.
 //!
-//! A node id belongs to a data directory. What can go wrong with one outside of Raft is that the
-//! directory is copied and both copies run, or that an old copy of it comes back. Every call names
-//! the caller's run (how often its directory was started, and a random nonce); the first of a new
-//! run is checked against what was met before. What only nodes that are down have met cannot be
-//! known (docs/guarantees.md).
+//! A node ID belongs to a data directory. Raft cannot detect that a directory was copied and both
+//! copies run, or that an outdated copy was restored. Every call therefore carries the caller's
+//! incarnation: its start counter and a random nonce. The first call of a new incarnation is
+//! checked against the previous one. An incarnation known only to nodes that are down goes
+//! undetected (docs/guarantees.md).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,17 +13,17 @@ use parking_lot::Mutex;
 
 use crate::types::{LogId, Member, NodeId};
 
-/// One run of a process over a data directory.
+/// An incarnation: one process running on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Run {
-    /// How often the directory was started, this time included.
+    /// The number of starts of the data directory, including this one.
     pub(crate) starts: u64,
-    /// Random, of this process.
+    /// A random number that identifies the process.
     pub(crate) nonce: u64,
 }
 
 impl Run {
-    /// As call metadata has it.
+    /// Parses the form used in gRPC metadata.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (starts, nonce) = text.split_once('.')?;
         let number = |text| u64::from_str_radix(text, 16).ok();
@@ -37,16 +37,16 @@ impl fmt::Display for Run {
     }
 }
 
-/// A node that says who it is.
+/// The identity that a node presents in a handshake.
 #[derive(Debug, Clone)]
 pub(crate) struct Introduction {
     pub(crate) id: NodeId,
-    /// `None`: release 0.1 does not tell.
+    /// `None` for release 0.1, which does not report it.
     pub(crate) run: Option<Run>,
-    /// The last entry that its log had when it started.
+    /// The node's last log entry when it started.
     pub(crate) last: Option<LogId>,
     pub(crate) member: Member,
-    /// Empty: an earlier one, which does not tell.
+    /// Empty for earlier releases, which do not report it.
     pub(crate) release: String,
     pub(crate) feature_level: u32,
 }
@@ -59,23 +59,24 @@ struct Known {
     feature_level: u32,
 }
 
-/// What is to be done with an introduction.
+/// The admission decision for a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Judgement {
-    /// It is known, or the first of its id.
+    /// The incarnation is known, or is the first with its node ID.
     Welcome,
-    /// A later run: welcome if the one before has ended. Where that one was.
+    /// A later incarnation, admitted if its predecessor has stopped. Holds the predecessor and its
+    /// address.
     After(Run, Option<String>),
-    /// It must not take part.
+    /// The node must not participate, for this reason.
     Refused(String),
 }
 
-/// See the module.
+/// The last known incarnation of each node ID.
 #[derive(Debug, Default)]
 pub(crate) struct Met(Mutex<BTreeMap<NodeId, Known>>);
 
 impl Met {
-    /// Looks at an introduction; remembers it when it is welcome.
+    /// Decides whether to admit a node, and records it if the result is `Welcome`.
     pub(crate) fn judge(&self, who: &Introduction) -> Judgement {
         let mut met = self.0.lock();
         if let (Some(known), Some(run)) = (met.get(&who.id), who.run)
@@ -100,12 +101,13 @@ impl Met {
         Judgement::Welcome
     }
 
-    /// Remembers a later run whose predecessor has ended.
+    /// Records a later incarnation whose predecessor has stopped.
     pub(crate) fn succeed(&self, who: &Introduction) {
         self.0.lock().insert(who.id, Known::from(who));
     }
 
-    /// Whether calls of this run may be taken: it is the known one, or the first of its id.
+    /// Returns whether to accept calls from this incarnation: it must be the known one, or the
+    /// first with its node ID.
     pub(crate) fn admits(&self, id: NodeId, run: Option<Run>) -> bool {
         let Some(run) = run else { return true };
         let mut met = self.0.lock();
@@ -115,19 +117,19 @@ impl Met {
         *known.run.get_or_insert(run) == run
     }
 
-    /// Where a node was met last.
+    /// Returns the peer address that a node last reported.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
         Some(self.0.lock().get(&id)?.member.as_ref()?.peer.clone())
     }
 
-    /// What it last said of itself.
+    /// Returns the addresses and feature level that a node last reported.
     pub(crate) fn member(&self, id: NodeId) -> Option<(Member, u32)> {
         let met = self.0.lock();
         let known = met.get(&id)?;
         Some((known.member.clone()?, known.feature_level))
     }
 
-    /// The release that it runs and what that can apply, as far as it has told.
+    /// Returns a node's release and feature level, if it has reported them.
     pub(crate) fn release(&self, id: NodeId) -> (Option<String>, Option<u32>) {
         let met = self.0.lock();
         let Some(known) = met.get(&id) else { return (None, None) };
@@ -135,7 +137,7 @@ impl Met {
         (release, Some(known.feature_level).filter(|level| *level > 0))
     }
 
-    /// Forgets all but these: they are no members.
+    /// Forgets the nodes for which `keep` is false, which are no longer members.
     pub(crate) fn retain(&self, keep: impl Fn(NodeId) -> bool) {
         self.0.lock().retain(|id, _| keep(*id));
     }

@@ -1,4 +1,4 @@
-//! Raft's figures for `/metrics`, read when they are asked for.
+//! Raft metrics for `/metrics`, collected at scrape time.
 
 use std::sync::{Arc, Weak};
 
@@ -12,12 +12,12 @@ use prometheus_client::registry::Registry;
 
 use crate::inner::Inner;
 
-/// Reads a node when the metrics are scraped.
+/// A collector that reads a node's state on each scrape.
 #[derive(Debug)]
 pub(crate) struct NodeMetrics(Weak<Inner>);
 
 impl NodeMetrics {
-    /// Adds the node's, its log's and its refusals' figures.
+    /// Registers the metrics of the node, its log and its rejected peer calls.
     pub(crate) fn register(inner: &Arc<Inner>, registry: &mut Registry) {
         inner.log.metrics().register(registry);
         registry.register(
@@ -63,7 +63,7 @@ fn figures(inner: &Inner) -> Vec<(&'static str, &'static str, i64)> {
     let last = metrics.last_log_index.map_or(-1, int);
     let lag = inner.applied.disk.lag();
     let members = inner.peers.members();
-    // Before the list: a borrow that lives through it would meet another one in it.
+    // Release this borrow before building the list, which borrows the leader again.
     let leader = inner.leader.borrow().as_ref().map(|leader| leader.id);
     let has_majority = inner.has_majority();
     let has_leader = leader.is_some_and(|leader| leader != inner.id || has_majority);

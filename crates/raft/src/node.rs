@@ -1,4 +1,4 @@
-//! The node as its program has it: what it says of itself, and how it stops. Starting is [`crate::start`].
+//! The node's public handle: status queries and shutdown. See [`crate::start`] for startup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,9 +26,9 @@ use crate::types::{Member, NodeId};
 
 pub use crate::peer::MAX_COMMAND_BYTES;
 
-/// How long clients must have all connections until an operator is told.
+/// Time for which the client connection limit must be exhausted before it raises an alarm.
 const FULL_FOR: Duration = Duration::from_secs(5);
-/// Longest that Raft may take to end by itself.
+/// Timeout for Raft's graceful shutdown.
 const RAFT_STOP_LIMIT: Duration = Duration::from_secs(2);
 
 /// A handle to this node. Clones are cheap and refer to the same node.
@@ -38,61 +38,62 @@ pub struct Node {
 }
 
 impl Node {
-    /// This node's copy of the state.
+    /// Returns this node's replica of the state.
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
         &self.inner.applied.store
     }
 
-    /// The long polls that this node holds.
+    /// Returns the service that holds this node's long polls.
     #[must_use]
     pub fn polls(&self) -> &Arc<PollService> {
         &self.inner.polls
     }
 
-    /// The connections that listen at this node.
+    /// Returns the connections that listen for changes on this node.
     #[must_use]
     pub fn subscribers(&self) -> &Subscribers {
         &self.inner.subscribers
     }
 
-    /// Who waits for which key.
+    /// Returns the index of listeners by key.
     #[must_use]
     pub fn watch_index(&self) -> &Arc<WatchIndex> {
         &self.inner.index
     }
 
-    /// The changed keys that are being announced.
+    /// Returns the queue of changed keys whose listeners are being notified.
     #[must_use]
     pub fn announce_queue(&self) -> &Arc<AnnounceQueue> {
         &self.inner.applied.announce
     }
 
-    /// The ephemeral instances of services, as this node knows them.
+    /// Returns this node's registry of ephemeral instances.
     #[must_use]
     pub fn naming(&self) -> &Arc<Registry> {
         &self.inner.applied.naming
     }
 
-    /// Steady time: what a leader would stamp an entry with now.
+    /// Returns the current steady time, which a leader would put in a new entry.
     #[must_use]
     pub fn steady_time(&self) -> SteadyTime {
         self.inner.applied.clock.steady()
     }
 
-    /// This node's id.
+    /// Returns this node's ID.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.inner.id
     }
 
-    /// All members by id, this one among them.
+    /// Returns all members, including this node, ordered by ID.
     #[must_use]
     pub fn members(&self) -> Vec<(NodeId, Member)> {
         self.inner.peers.members().into_iter().map(|(id, member, _)| (id, member)).collect()
     }
 
-    /// The same, once Raft has read them or has founded the cluster; none when it ends before.
+    /// Waits until Raft has loaded or bootstrapped the membership, and returns it. Returns an empty
+    /// list if Raft stops first.
     pub async fn first_members(&self) -> Vec<(NodeId, Member)> {
         let mut metrics = self.inner.raft.server_metrics();
         loop {
@@ -103,8 +104,8 @@ impl Node {
         }
     }
 
-    /// Whether this node serves: knows a leader and is close to it, and knows the other nodes'
-    /// instances. Cheap: for probes.
+    /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has synced
+    /// the ephemeral instances. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let is_ready = self.inner.is_ready() && self.inner.instances.is_informed();
@@ -114,27 +115,29 @@ impl Node {
         is_ready
     }
 
-    /// Whether what it has was the cluster's state once. One that began empty has to catch up first: until then it
-    /// would deny what there is.
+    /// Returns whether the local state was the cluster's state at some point. A node that started
+    /// empty must catch up first, or it would report existing data as missing.
     #[must_use]
     pub fn has_state(&self) -> bool {
         self.inner.has_state()
     }
 
-    /// Whether it was so once since its start: then it goes on without a leader, too.
+    /// Returns whether this node has been ready since it started. From then on, it keeps serving
+    /// without a leader.
     #[must_use]
     pub fn has_started(&self) -> bool {
         (self.inner.was_ready.load(Ordering::Relaxed) && self.inner.decision.may_serve())
             || self.is_ready()
     }
 
-    /// What an operator must act on, as far as this node can tell.
+    /// Returns this node's active alarms.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         self.inner.problems.all()
     }
 
-    /// Says how many connections clients have if those are all that they can have; `None`: there are more.
+    /// Updates the connection limit alarm. `taken` is the number of client connections if the limit
+    /// is reached, and otherwise `None`.
     pub fn note_connections(&self, taken: Option<usize>) {
         let problem = taken.map(|count| {
             Problem::new(
@@ -148,10 +151,11 @@ impl Node {
         self.inner.problems.set(About::Connections, problem, FULL_FOR);
     }
 
-    /// Resolves when this node can serve no more, with the reason: its log or store failed, or
-    /// it must not go on as this node.
+    /// Resolves with the reason when this node fails permanently: its log or store failed, or the
+    /// cluster rejected its identity.
     pub async fn failed(&self) -> String {
-        // They end with raft, and change rarely: the others do with every write.
+        // The server metrics close when Raft stops and rarely change. The other metrics change with
+        // every write.
         let mut metrics = self.inner.raft.server_metrics();
         let mut refused = self.inner.introductions.refused();
         loop {
@@ -171,13 +175,14 @@ impl Node {
         }
     }
 
-    /// This node's view of itself and its cluster. It copies what it looks at, O(members).
+    /// Returns this node's view of itself and its cluster. The cost is linear in the number of
+    /// members.
     #[must_use]
     pub fn status(&self) -> Status {
         let inner = &*self.inner;
         let metrics = inner.raft.metrics().borrow_watched().clone();
-        // Cloned, not borrowed: `is_ready` below looks at it again, and a second borrow by one
-        // thread waits for ever when a change of leader waits between the two.
+        // Clone instead of borrowing. `is_ready` below borrows the leader again, and a second
+        // borrow on one thread deadlocks if a leader change is waiting between the two.
         let leader = inner.leader.borrow().clone();
         let reachable = inner.introductions.reachable();
         let voters: BTreeSet<_> = metrics.membership_config.membership().voter_ids().collect();
@@ -221,7 +226,7 @@ impl Node {
             cluster_id: inner.peers.cluster.get().copied(),
             role,
             term: metrics.current_term,
-            // The vote is noted later than the term.
+            // The vote is updated later than the term.
             voted_for: Some(metrics.vote.leader_id)
                 .filter(|id| id.term > 0 && id.term == metrics.current_term)
                 .map(|id| id.voted_for),
@@ -240,88 +245,89 @@ impl Node {
         }
     }
 
-    /// What every member can apply, as the cluster has agreed; at least 1.
+    /// Returns the cluster's committed feature level, which every member supports. At least 1.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.inner.feature_level()
     }
 
-    /// Whether this node's data directory was made by a release that knows who may do what. Otherwise its
-    /// cluster is no new one.
+    /// Returns whether a release with access control created this data directory. If not, the
+    /// cluster is not new.
     pub async fn is_made_lately(&self) -> bool {
         self.inner.is_made_lately().await
     }
 
-    /// Whether the cluster is at a feature level, or comes to it by the deadline. It is not waited
-    /// for where a member is not known to be able to apply it.
+    /// Waits until the cluster reaches a feature level, and returns whether it did by the deadline.
+    /// Returns early if a member is known not to support the level.
     pub async fn reach_level(&self, wanted: u32, deadline: Instant) -> bool {
         self.inner.reach_level(wanted, deadline).await
     }
 
-    /// Whether this node knows the other nodes' ephemeral instances: not at once after its start.
+    /// Returns whether the initial sync of ephemeral instances has finished or timed out.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.inner.instances.is_settled()
     }
 
-    /// Whether this node knows what the others did lately: not when its process was stopped and goes
-    /// on. What happened to its clients meanwhile is not to be told before it does.
+    /// Returns whether this node is up to date with its peers' ephemeral instances. False after a
+    /// process pause, until it has caught up. Changes to its clients during the pause must not be
+    /// published before then.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.inner.instances.is_current()
     }
 
-    /// How long instances of a client that is gone stay: it may have gone because this process was
-    /// stopped, and then it has as much time to register again as the clients of a lost node, from the
-    /// beginning of the stop.
+    /// Returns the time for which a disconnected client's instances are retained. If a pause of
+    /// this process may have caused the disconnect, the client gets as long to register again as
+    /// the clients of a lost node, counted from the start of the pause.
     #[must_use]
     pub fn grace(&self) -> Duration {
         self.inner.instances.grace()
     }
 
-    /// Waits until this node knows the other nodes' instances, or until the deadline.
+    /// Waits until this node has synced the other nodes' instances, or until the deadline.
     pub async fn settled(&self, deadline: Instant) {
         self.inner.instances.settled(deadline).await;
     }
 
-    /// Writes what is known of ephemeral instances to the data directory: when the node stops, before
-    /// its clients leave.
+    /// Writes the ephemeral instance cache file. Called at shutdown, before the clients disconnect.
     pub async fn save_instances(&self) {
         self.inner.instances.save().await;
     }
 
-    /// Fetches what the other nodes have of instances at this moment: before something is called
-    /// unknown that may have been registered just now. Those that do not answer are left out.
+    /// Fetches the peers' latest instances, skipping peers that do not respond. Called before
+    /// reporting as missing an instance that may have just been registered.
     pub async fn catch_up_with_instances(&self) {
         self.inner.instances.catch_up().await;
     }
 
-    /// Instances that are kept although their node is long lost, because they are so many.
+    /// Returns the number of instances that outlive their unreachable node because they are too
+    /// large a share of their service.
     #[must_use]
     pub fn held_back(&self) -> usize {
         self.inner.instances.held_back()
     }
 
-    /// What this node takes care of as things are now.
+    /// Returns this node's current share of the work that the live nodes divide.
     #[must_use]
     pub fn duties(&self) -> Duties {
         self.inner.instances.duties()
     }
 
-    /// Sets who answers what other nodes ask this one. Once; a second call changes nothing.
+    /// Registers the handler for queries from other nodes. Later calls have no effect.
     pub fn answer_with(&self, answerer: Arc<dyn Answerer>) {
         self.inner.answers.come_from(answerer);
     }
 
-    /// Asks this node itself.
+    /// Runs a peer query on this node.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Returns the handler's error, or an error if no handler is registered.
     pub async fn ask_here(&self, question: Bytes) -> Result<Bytes, String> {
         self.inner.answers.to(question).await
     }
 
-    /// Asks all other members the same, and waits for each until the deadline.
+    /// Sends a query to every other member and waits for each response until the deadline.
     pub async fn ask_others(
         &self,
         question: &Bytes,
@@ -330,22 +336,22 @@ impl Node {
         self.inner.peers.ask_all(question, deadline).await
     }
 
-    /// Builds a snapshot of what this node has applied. The index it covers.
+    /// Builds a snapshot of the applied state, and returns the index of its last entry.
     ///
     /// # Errors
-    /// When nothing was applied yet, or it cannot be written.
+    /// Fails if nothing has been applied yet or the file cannot be written.
     pub async fn take_snapshot(&self) -> std::io::Result<crate::types::LogIndex> {
         self.inner.take_snapshot().await
     }
 
-    /// Hands leadership to another voter, if this node leads and there is one. Reads and writes go
-    /// on here: writes are forwarded.
+    /// Transfers leadership to another voter, if this node leads and one is available. This node
+    /// keeps serving reads, and forwards writes.
     pub async fn hand_over(&self) {
         self.inner.hand_over_leadership(None).await;
     }
 
-    /// Stops: ends held polls, stops Raft, writes everything out. At most a few seconds. The
-    /// runtime of Raft ends with it.
+    /// Stops the node within a few seconds: ends pending long polls, stops Raft and its runtime,
+    /// and flushes all data.
     pub async fn stop(&self) {
         let inner = &*self.inner;
         inner.polls.close();
@@ -355,13 +361,13 @@ impl Node {
         let log = inner.log.clone();
         let ended = tokio::time::timeout(RAFT_STOP_LIMIT, inner.raft.shutdown()).await;
         if !matches!(ended, Ok(Ok(()))) {
-            // It may wait for a disk that has no room; ending the log ends that wait.
+            // Raft may be waiting for a full disk. Closing the log ends that wait.
             tracing::warn!("Raft did not shut down cleanly; closing the log");
         }
         inner.tasks.close();
         inner.tasks.wait().await;
         inner.applied.disk.close().await;
-        // An error means that the thread panicked: it has ended all the same.
+        // An error means that the thread panicked, so it has stopped either way.
         drop(inner.host().blocking(move || log.shutdown()).await);
         if let Some(runtime) = inner.runtime.lock().take() {
             runtime.shutdown_background();
@@ -369,7 +375,7 @@ impl Node {
     }
 }
 
-/// What a learner waits for.
+/// Describes why a learner is not a voter.
 fn waits(id: NodeId, learner: &Member, members: &[(NodeId, Member, bool)]) -> String {
     let place = members.iter().find(|(_, held, votes)| *votes && held.peer == learner.peer);
     match place {

@@ -1,6 +1,6 @@
-//! Proposals on their way into this node's Raft, while it leads: in rounds. What comes while a round is
-//! under way waits for its end and goes in together, so that one sync of each disk and one message to
-//! each node serve many writes (`docs/decisions/writes-in-rounds.md`).
+//! Batches the leader's proposals before submitting them to Raft. Proposals that arrive while a
+//! batch (a round) is in flight form the next one, so that one fsync per disk and one message per
+//! follower serve many writes (`docs/decisions/writes-in-rounds.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use crate::machine::Raft;
 use crate::peer::MAX_COMMAND_BYTES;
 use crate::types::{Outlet, Record, TypeConfig};
 
-/// Proposals of one round at most, and of those that wait for it.
+/// Maximum number of proposals in a batch, and in the queue.
 const MOST: usize = 1024;
 /// Bytes of proposals that Raft may hold without an outcome. openraft limits its queue by count
 /// only, and does not drain it while it waits for the disk.
 const MAX_PENDING_BYTES: usize = 2 * MAX_COMMAND_BYTES;
-/// Longest that a round keeps the next one waiting: a slow disk or a distant majority has several under
-/// way.
+/// Maximum time that a batch delays the next one. With a slow disk or a distant quorum, several
+/// batches are in flight.
 const LONGEST: Duration = Duration::from_millis(4);
-/// Longest that a round waits for those who were answered just now and go on writing. Timers have whole
-/// milliseconds.
+/// Maximum time that a batch waits for the clients of the previous batch to write again. Timers
+/// have millisecond resolution.
 const GATHERING: Duration = Duration::from_millis(1);
 
-/// A proposal, and who is told how it ended.
+/// A proposal, and the callback that receives its result.
 pub(crate) struct Offer {
     pub(crate) record: Record,
     pub(crate) tell: Box<dyn FnOnce(ClientWriteResult<TypeConfig>) + Send>,
@@ -56,10 +56,10 @@ impl Offers {
     }
 }
 
-/// Held by each proposal of a round until it has ended.
+/// A guard that each proposal of a batch holds until it completes.
 type RoundHold = Arc<oneshot::Sender<()>>;
 
-/// Starts what takes proposals to Raft until the node stops; they are left in the queue that is returned.
+/// Starts the task that submits proposals to Raft until the node stops, and returns its queue.
 pub(crate) fn start(
     host: &Host,
     tasks: &TaskTracker,
@@ -92,16 +92,16 @@ async fn offer_in_rounds(raft: Raft, queue: mpsc::Receiver<Offer>) {
 
 struct Rounds {
     queue: mpsc::Receiver<Offer>,
-    /// Resolves when the round has ended.
+    /// Resolves when the batch in flight completes.
     under_way: Option<oneshot::Receiver<()>>,
-    /// How many proposals it had.
+    /// The number of proposals in the previous batch.
     before: usize,
 }
 
 impl Rounds {
     async fn next(&mut self) -> Option<(Vec<Offer>, RoundHold)> {
         if let Some(ended) = self.under_way.take() {
-            // An error: the last of the round let it go, which is its end.
+            // The receiver fails when the batch's last guard is dropped, which signals completion.
             drop(timeout(LONGEST, ended).await);
         }
         let mut offers = Vec::new();

@@ -1,5 +1,5 @@
-//! The other nodes as this one reaches them: who is a member, where each is now, and the connection to it.
-//! What is said over it is the affair of who asks for it.
+//! The members, their current addresses, and a pool of connections to them. Callers define the
+//! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,17 +15,17 @@ use crate::peer::{Client, client};
 use crate::round_trips::RoundTrips;
 use crate::types::{Member, Membership, NodeId};
 
-/// See the module.
+/// This node's view of its peers, and its connections to them.
 pub(crate) struct Peers {
-    /// This node.
+    /// This node's ID.
     pub(crate) id: NodeId,
     pub(crate) myself: Arc<Myself>,
-    /// The cluster that this node belongs to, once it does.
+    /// The cluster ID, set when the node bootstraps or joins a cluster.
     pub(crate) cluster: Arc<OnceLock<u64>>,
     pub(crate) met: Arc<Met>,
     pub(crate) round_trips: RoundTrips,
     raft: Raft,
-    /// With the address that each connection goes to.
+    /// The cached client of each peer, with the address that it connects to.
     clients: Mutex<BTreeMap<NodeId, (String, Client)>>,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Those of a node that has just started.
+    /// Creates an empty pool.
     pub(crate) fn new(
         myself: Arc<Myself>,
         cluster: Arc<OnceLock<u64>>,
@@ -48,13 +48,13 @@ impl Peers {
         Self { id, myself, cluster, met, round_trips, raft, clients }
     }
 
-    /// The members as Raft has them.
+    /// Returns Raft's effective membership.
     pub(crate) fn membership(&self) -> Membership {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// All members: id, addresses, whether it votes.
+    /// Returns the ID, addresses and voter flag of every member.
     pub(crate) fn members(&self) -> Vec<(NodeId, Member, bool)> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -63,26 +63,27 @@ impl Peers {
         membership.nodes().map(|(id, member)| (*id, member.clone(), voters.contains(id))).collect()
     }
 
-    /// The same without this node.
+    /// Returns [`Self::members`] without this node.
     pub(crate) fn others(&self) -> Vec<(NodeId, Member, bool)> {
         let mut others = self.members();
         others.retain(|(id, ..)| *id != self.id);
         others
     }
 
-    /// Where a member is: as it said last, else as the members have it.
+    /// Returns the address that a member last reported, or else `known`, its address in the
+    /// membership.
     pub(crate) fn address_of(&self, id: NodeId, known: &str) -> String {
         self.met.address_of(id).unwrap_or_else(|| known.to_owned())
     }
 
-    /// A connection of its own to the node of this id at an address.
+    /// Returns a client with a new, uncached connection to a node.
     pub(crate) fn connect(&self, address: &str, id: NodeId) -> Result<Client, String> {
         let cluster = self.cluster.get().copied();
         client(address, &self.myself.credentials, cluster, Some(id))
             .map_err(|error| error.to_string())
     }
 
-    /// The connection to a member, kept while it stays where it is.
+    /// Returns the cached client of a member, replacing it if the address has changed.
     pub(crate) fn client_of(&self, id: NodeId, member: &Member) -> Result<Client, String> {
         let address = self.address_of(id, &member.peer);
         let held = self.clients.lock().get(&id).cloned();
@@ -94,7 +95,7 @@ impl Peers {
         Ok(made)
     }
 
-    /// Lets go of the connections to all but these.
+    /// Drops the cached clients of all nodes except `members`.
     pub(crate) fn keep_only(&self, members: &[(NodeId, Member, bool)]) {
         self.clients.lock().retain(|id, _| members.iter().any(|(member, ..)| member == id));
     }

@@ -1,8 +1,8 @@
-//! Proposals of this node that are still open: numbered, bounded, completed by apply.
+//! This node's proposals in flight. They are numbered, bounded, and completed by apply.
 //!
-//! A proposal is answered by this node's own apply, which sees every committed proposal with its
-//! id. So an answer always means "a majority has it on disk and this node has applied it", whoever
-//! led and however often it was sent.
+//! This node's own apply completes a proposal, because it sees every committed proposal with its
+//! ID. A reply therefore always means that a majority has the write on disk and this node has
+//! applied it, regardless of leader changes and retries.
 
 use std::collections::BTreeMap;
 
@@ -15,41 +15,41 @@ use crate::error::ProposeError;
 use crate::log::Lack;
 use crate::types::NodeId;
 
-/// Most proposals of one node that are open at once, and furthest a sequence may be from the
-/// lowest open one: what apply remembers.
+/// Maximum number of proposals in flight per node, and maximum distance from the lowest open
+/// sequence number. It equals the size of apply's deduplication window.
 pub(crate) const MAX_OPEN: u64 = MAX_REPLIES as u64;
 
-/// What the waiting proposer is told.
+/// An event for a waiting proposer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Signal {
-    /// Applied here; the end.
+    /// This node has applied the proposal. No further signal follows.
     Applied(Reply),
-    /// The leader it was sent to did not take it: nothing was written by this attempt.
+    /// The current attempt failed.
     NotTaken(NotTaken),
 }
 
-/// Why an attempt came to nothing.
+/// The reason why an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NotTaken {
-    /// Not a leader, or a leader that lost its majority.
+    /// The target is not the leader, or has lost its majority.
     NotLeader,
     /// The leader's queue is full.
     Overloaded,
-    /// Too few nodes have space in their logs, for want of this.
+    /// Too few nodes have space in their logs. Holds the exhausted resource.
     NoSpace(Lack),
-    /// The connection broke: it may or may not have been taken.
+    /// The connection broke, so the leader may or may not have accepted the proposal.
     LinkLost,
 }
 
-/// Names one way to a leader: a stream, or a single attempt at this node's own Raft.
+/// The ID of a route to a leader: a forwarding stream, or a single attempt on the local Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Way(u64);
 
 #[derive(Debug)]
 struct Proposer {
     signals: mpsc::Sender<Signal>,
-    /// The way that the last attempt went, until its proposer is told that it came to nothing. What
-    /// becomes of earlier ones is of no interest.
+    /// The route of the latest attempt, cleared when that attempt fails. Failures of earlier
+    /// attempts are ignored.
     way: Way,
 }
 
@@ -60,7 +60,7 @@ struct Open {
     waiting: BTreeMap<u64, Proposer>,
 }
 
-/// The open proposals of this run of this node.
+/// The proposals in flight of this incarnation.
 #[derive(Debug)]
 pub(crate) struct OpenProposals {
     origin: NodeId,
@@ -69,7 +69,8 @@ pub(crate) struct OpenProposals {
 }
 
 impl Proposer {
-    /// Called under the lock: two refusals at once must not take the place of the reply.
+    /// Signals a failed attempt. Called under the lock, so that two concurrent rejections cannot
+    /// take the channel slot reserved for the reply.
     fn refuse(&mut self, why: NotTaken) {
         self.way = Way::default();
         if self.signals.capacity() > 1 && self.signals.try_send(Signal::NotTaken(why)).is_err() {
@@ -83,9 +84,9 @@ impl OpenProposals {
         Self { origin, nonce, open: Mutex::new(Open { next: 1, ..Open::default() }) }
     }
 
-    /// Opens a proposal under a new sequence.
+    /// Registers a proposal with the next sequence number.
     pub(crate) fn open(&self) -> Result<OpenProposal<'_>, ProposeError> {
-        // Two signals fit: one refusal that nobody has read yet, and the reply.
+        // The channel holds two signals: one unread rejection, and the reply.
         let (sender, signals) = mpsc::channel(2);
         let mut open = self.open.lock();
         let sequence = open.next;
@@ -99,13 +100,13 @@ impl OpenProposals {
         Ok(OpenProposal { pending: self, sequence, signals })
     }
 
-    /// The lowest open sequence: replies below it may be forgotten.
+    /// Returns the lowest open sequence number. Apply may forget the replies below it.
     fn floor(&self) -> u64 {
         let open = self.open.lock();
         open.waiting.first_key_value().map_or(open.next, |(lowest, _)| *lowest)
     }
 
-    /// Called by apply for each proposal: completes it if it is one of ours.
+    /// Completes a proposal if this incarnation made it. Apply calls this for every proposal.
     pub(crate) fn applied(&self, id: ProposalId, reply: Reply) {
         if id.origin == self.origin && id.nonce == self.nonce {
             let waiting = self.open.lock().waiting.remove(&id.sequence);
@@ -115,28 +116,28 @@ impl OpenProposals {
         }
     }
 
-    /// A way that nobody has gone yet.
+    /// Allocates a new route ID.
     pub(crate) fn new_way(&self) -> Way {
         let mut open = self.open.lock();
         open.ways += 1;
         Way(open.ways)
     }
 
-    /// The next attempt of a proposal goes this way,
+    /// Records the route of a proposal's next attempt.
     pub(crate) fn goes(&self, sequence: u64, way: Way) {
         if let Some(waiting) = self.open.lock().waiting.get_mut(&sequence) {
             waiting.way = way;
         }
     }
 
-    /// or one of its own.
+    /// Allocates a route for a single attempt of a proposal, and records it.
     pub(crate) fn goes_alone(&self, sequence: u64) -> Way {
         let way = self.new_way();
         self.goes(sequence, way);
         way
     }
 
-    /// An attempt came to nothing. One that was given up for another is passed over.
+    /// Signals that an attempt failed, unless a later attempt has superseded it.
     pub(crate) fn not_taken(&self, sequence: u64, way: Way, why: NotTaken) {
         let mut open = self.open.lock();
         let waiting = open.waiting.get_mut(&sequence);
@@ -145,14 +146,14 @@ impl OpenProposals {
         }
     }
 
-    /// A way has ended: what went it last may or may not have arrived.
+    /// Signals that a route has closed. The proposals last sent on it may or may not have arrived.
     pub(crate) fn lost(&self, way: Way) {
         let mut open = self.open.lock();
         let lost = open.waiting.values_mut().filter(|waiting| waiting.way == way);
         lost.for_each(|waiting| waiting.refuse(NotTaken::LinkLost));
     }
 
-    /// Sequences that are open, for a snapshot install that skipped their entries.
+    /// Returns the open sequence numbers, for a snapshot install that skipped their entries.
     pub(crate) fn sequences(&self) -> Vec<u64> {
         self.open.lock().waiting.keys().copied().collect()
     }
@@ -165,13 +166,13 @@ impl OpenProposals {
         self.nonce
     }
 
-    /// How many are open.
+    /// Returns the number of proposals in flight.
     pub(crate) fn len(&self) -> usize {
         self.open.lock().waiting.len()
     }
 }
 
-/// One open proposal. Dropping it closes the sequence.
+/// A proposal in flight. Dropping it releases its sequence number.
 #[derive(Debug)]
 pub(crate) struct OpenProposal<'a> {
     pending: &'a OpenProposals,
@@ -180,7 +181,7 @@ pub(crate) struct OpenProposal<'a> {
 }
 
 impl OpenProposal<'_> {
-    /// Its name, with the floor as it is now.
+    /// Returns the proposal's ID, with the current floor.
     pub(crate) fn id(&self) -> ProposalId {
         ProposalId {
             origin: self.pending.origin,
@@ -190,7 +191,7 @@ impl OpenProposal<'_> {
         }
     }
 
-    /// The next thing that happened to it.
+    /// Waits for the proposal's next signal.
     pub(crate) async fn signal(&mut self) -> Option<Signal> {
         self.signals.recv().await
     }

@@ -1,6 +1,6 @@
-//! States that an operator must act on. The log has one line when such a state begins, which says
-//! what is wrong and what to do, and one when it ends; while it lasts, the status and the answers to
-//! probes have it too.
+//! Alarms: conditions that an operator must act on. An alarm is logged once when it is raised, with
+//! its remedy, and once when it clears. While active, it also appears in the status and in health
+//! probe responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,17 +11,17 @@ use tokio::time::Instant;
 
 use crate::types::NodeId;
 
-/// What is wrong, and what to do about it.
+/// An alarm with its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// What is wrong.
+    /// The condition and its effect.
     pub what: String,
-    /// What to do.
+    /// The action that an operator should take.
     pub todo: String,
 }
 
 impl Problem {
-    /// A problem in these words, without a full stop.
+    /// Creates an alarm. Neither text ends with a period.
     pub(crate) fn new(what: impl Into<String>, todo: impl Into<String>) -> Self {
         Self { what: what.into(), todo: todo.into() }
     }
@@ -33,36 +33,37 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What a problem is about. There is one of each at a time.
+/// The subject of an alarm. Each subject has at most one alarm at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum About {
-    /// The log cannot go on: its disk is full or hangs, or there is no file to open.
+    /// The log's disk is full or stalled, or file descriptors are exhausted.
     Disk,
-    /// The copy of the store cannot be written.
+    /// The on-disk store cannot be written.
     Store,
     /// Snapshots keep failing.
     Snapshot,
-    /// Nobody leads.
+    /// The cluster has no leader.
     Leader,
     /// The round trip to a quorum is too long for the election timeouts.
     Latency,
-    /// There is no cluster yet, or none that takes this node in.
+    /// This node cannot bootstrap or join a cluster.
     Founding,
-    /// `peers` answer as other clusters, and this node does not serve.
+    /// `peers` lists nodes of other clusters, and this node rejects clients until an operator
+    /// decides.
     Decision,
-    /// `peers` names nodes of other clusters.
+    /// `peers` or the membership lists nodes of other clusters, and this node keeps serving.
     Peers,
-    /// A node with another cluster secret, by its address.
+    /// The node at this address has a different cluster secret.
     Secret(String),
-    /// A member that does not answer.
+    /// A member is unreachable.
     Silence(NodeId),
-    /// A process that must not take part.
+    /// A member's process was rejected in the handshake.
     Refusal(NodeId),
-    /// A learner that waits for an operator.
+    /// A learner needs an operator to replace a voter with it.
     Learner(NodeId),
-    /// A change of the members that the leader wants to make by itself.
+    /// An automatic membership change keeps failing.
     Change,
-    /// Clients have all the connections that they can have.
+    /// The client connection limit is reached.
     Connections,
 }
 
@@ -70,25 +71,25 @@ pub(crate) enum About {
 struct Lasting {
     problem: Problem,
     since: Instant,
-    /// What was wrong when it was told: its end is told in the same words.
+    /// The text with which the alarm was raised, repeated when it clears. `None` until it is
+    /// raised.
     told: Option<String>,
 }
 
-/// A line for the log.
+/// An alarm transition to log.
 #[derive(Debug, PartialEq, Eq)]
 enum News {
     Begins(Problem),
     Over(String),
 }
 
-/// The problems that a node has. What they are about is bounded: by the members, by `peers`, and by
-/// their kinds.
+/// The alarms of a node. Their number is bounded by the members, `peers` and the alarm kinds.
 #[derive(Debug, Default)]
 pub(crate) struct Problems(Mutex<BTreeMap<About, Lasting>>);
 
 impl Problems {
-    /// Says how it stands about one thing. A problem counts, and is told, once it has lasted for
-    /// `patience`.
+    /// Sets or clears the alarm for one subject. The alarm is raised and logged once its condition
+    /// has lasted for `patience`.
     pub(crate) fn set(&self, about: About, problem: Option<Problem>, patience: Duration) {
         let mut lasting = self.0.lock();
         match note(&mut lasting, about, problem, patience) {
@@ -98,7 +99,7 @@ impl Problems {
         }
     }
 
-    /// Ends those about which `ends` is true.
+    /// Clears the alarms whose subject matches `ends`.
     pub(crate) fn end(&self, ends: impl Fn(&About) -> bool) {
         let over: Vec<_> = self.0.lock().keys().filter(|about| ends(about)).cloned().collect();
         for about in over {
@@ -106,12 +107,12 @@ impl Problems {
         }
     }
 
-    /// Drops those that another node tells of from now on, without a word.
+    /// Drops the matching alarms without logging, because another node now reports them.
     pub(crate) fn leave(&self, leaves: impl Fn(&About) -> bool) {
         self.0.lock().retain(|about, _| !leaves(about));
     }
 
-    /// All that were told and last.
+    /// Returns the active alarms.
     pub(crate) fn all(&self) -> Vec<Problem> {
         let lasting = self.0.lock();
         lasting.values().filter(|it| it.told.is_some()).map(|it| it.problem.clone()).collect()
@@ -138,7 +139,7 @@ fn note(
     Some(News::Begins(it.problem.clone()))
 }
 
-/// Names in a sentence: `a`, `a and b`, `a, b and c`.
+/// Joins names for a sentence: `a`, `a and b`, `a, b and c`.
 pub(crate) fn listed<T: AsRef<str>>(names: &[T]) -> String {
     match names {
         [] => "none".to_owned(),
@@ -165,7 +166,7 @@ mod tests {
         let problems = Problems::default();
         problems.set(About::Silence(1), silent("a"), PATIENCE);
         assert_eq!(problems.all(), []);
-        // One that ends before is none.
+        // A condition that ends early raises no alarm.
         problems.set(About::Silence(1), None, PATIENCE);
         tokio::time::advance(PATIENCE).await;
         problems.set(About::Silence(1), silent("a"), PATIENCE);
@@ -176,7 +177,7 @@ mod tests {
             problems.all().first().map(ToString::to_string).as_deref(),
             Some("a does not answer: start it")
         );
-        // It is one problem, whatever its text has become.
+        // A change of text does not raise a second alarm.
         problems.set(About::Silence(1), silent("b"), PATIENCE);
         assert_eq!(problems.all().len(), 1);
         problems.end(|about| matches!(about, About::Silence(_)));

@@ -1,4 +1,4 @@
-//! Who waits for this node to have applied an index: woken in order, O(log n) each.
+//! Waiting for this node to apply a revision. Waiters wake in revision order, at O(log n) each.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ struct Awaited {
     waiting: BTreeMap<(Revision, u64), oneshot::Sender<()>>,
 }
 
-/// How far this node has applied.
+/// The applied revision, and the tasks that wait for later ones.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     waiters: Mutex<Awaited>,
 }
 
-/// Takes a waiter that gave up off the list.
+/// A guard that removes a canceled waiter.
 struct Leave<'a>(&'a Progress, (Revision, u64));
 
 impl Drop for Leave<'_> {
@@ -29,7 +29,7 @@ impl Drop for Leave<'_> {
 }
 
 impl Progress {
-    /// Notes that everything up to `revision` is applied and wakes who waited for it.
+    /// Records that everything up to `revision` is applied, and wakes the waiters.
     pub(crate) fn advance(&self, revision: Revision) {
         let mut waiters = self.waiters.lock();
         waiters.applied = waiters.applied.max(revision);
@@ -38,13 +38,13 @@ impl Progress {
                 break;
             }
             if entry.remove().send(()).is_err() {
-                // It gave up at this very moment: nothing to do about it.
+                // The waiter was just canceled.
                 continue;
             }
         }
     }
 
-    /// What is applied.
+    /// Returns the applied revision.
     pub(crate) fn applied(&self) -> Revision {
         self.waiters.lock().applied
     }

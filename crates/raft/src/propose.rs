@@ -1,8 +1,9 @@
-//! Majority-ack publish: number it, hand it to the leader, wait until this node has applied it.
+//! The write path: numbers a proposal, sends it to the leader, and waits until this node has
+//! applied it.
 //!
-//! The wait ends with this node's own apply and nothing else, so an answer means: a majority has
-//! it on disk, and the next read here sees it. An attempt that came to nothing is repeated under
-//! the same id until the deadline; apply takes it once.
+//! Only this node's own apply ends the wait. A reply therefore means that a majority has the write
+//! on disk, and that the next local read sees it. A failed attempt is retried with the same ID
+//! until the deadline, and apply deduplicates it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,27 +26,27 @@ use crate::peer::MAX_COMMAND_BYTES;
 use crate::pending::{NotTaken, OpenProposal, Signal};
 use crate::types::Record;
 
-/// Pause before an attempt that was refused is repeated.
+/// Delay before retrying a rejected attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// What is known of the attempts so far.
+/// The state of a proposal's attempts.
 #[derive(Debug, Default)]
 struct Attempts {
-    /// Handed to a leader that never said no: they may still commit.
+    /// The number of attempts that no leader rejected, which may still commit.
     in_doubt: u32,
-    /// The leader of the last one.
+    /// The leader of the last attempt.
     last: Option<Leader>,
-    /// That leader has not said no.
+    /// Whether the last attempt is still in flight.
     is_under_way: bool,
-    /// Why the last refused one was refused.
+    /// The reason for the last rejection.
     refused: Option<NotTaken>,
 }
 
 impl Node {
-    /// Majority-ack write: answered after a majority has it on disk and this node has applied it.
+    /// Replicates a command. Returns after a majority has it on disk and this node has applied it.
     ///
     /// # Errors
-    /// [`ProposeError`] tells "nothing was written" from "may have been written".
+    /// [`ProposeError`] distinguishes "nothing was written" from "may have been written".
     pub async fn propose(
         &self,
         command: Command,
@@ -71,7 +72,7 @@ impl Inner {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: MAX_COMMAND_BYTES });
         }
         if !self.log.takes(bytes.len()) {
-            // Others may take it, but it would never be applied here.
+            // Other nodes might commit the write, but this node could not apply it.
             return Err(self.log.lack().into());
         }
         let mut ticket = self.applied.pending.open()?;
@@ -127,10 +128,11 @@ impl Inner {
         }
     }
 
-    /// A proposal that an earlier leader may have taken stands in the log twice if it goes to a new one
-    /// at once. When this node has applied an entry of the new term, what the new leader's log has of
-    /// earlier ones was applied, and what it has not never will be. Until then: the revision to look
-    /// again at.
+    /// Returns the revision to wait for before resending to a new leader, or `None` to send now.
+    ///
+    /// If an earlier leader may have accepted the proposal, resending it immediately could put it
+    /// in the log twice. Once this node has applied an entry of the new term, every surviving entry
+    /// of earlier terms is applied, and no other will ever be.
     fn too_early(
         &self,
         ticket: &OpenProposal<'_>,
@@ -141,7 +143,7 @@ impl Inner {
         if last.term >= leader.term {
             return None;
         }
-        // Asked before the state is looked at: what is applied between the two is waited for.
+        // Read this before the state, so that an entry applied in between still ends the wait.
         let next = Revision(self.applied.progress.applied().0 + 1);
         let ProposalId { origin, nonce, sequence, .. } = ticket.id();
         let may_go = self.applied.store.look(|state| {
@@ -152,7 +154,8 @@ impl Inner {
     }
 }
 
-/// A proposal of an open sequence is never superseded; if it ever were, nothing is known of it.
+/// Converts a reply to a result. A proposal in flight is never superseded; if it were, its outcome
+/// would be unknown.
 fn settled(reply: Reply, attempts: &Attempts) -> Result<Reply, ProposeError> {
     match reply.outcome {
         Outcome::Superseded => Err(attempts.verdict(None, Duration::ZERO)),
@@ -175,13 +178,13 @@ impl From<Lack> for ProposeError {
 }
 
 impl Attempts {
-    /// Whether the last one was made at this leader, in this term.
+    /// Returns whether the last attempt went to this leader in this term.
     fn is_last(&self, leader: Option<&Leader>) -> bool {
         let who = |leader: &Leader| (leader.id, leader.term);
         self.last.is_some() && self.last.as_ref().map(who) == leader.map(who)
     }
 
-    /// Whether this leader has it already.
+    /// Returns whether an attempt is in flight to this leader.
     fn is_with(&self, leader: &Leader) -> bool {
         self.is_under_way && self.is_last(Some(leader))
     }
@@ -239,7 +242,7 @@ impl Inner {
     ) -> Result<(), ProposeError> {
         match self.place_for(command.len()) {
             SpaceAt::Here => {}
-            // Another one leads in a moment.
+            // Another node is about to take over as leader.
             SpaceAt::Elsewhere => {
                 refuse(NotTaken::NotLeader);
                 return Ok(());
@@ -250,7 +253,7 @@ impl Inner {
             }
         }
         if command.len() > MAX_COMMAND_BYTES {
-            // Of a node of an earlier release, which does not look itself.
+            // The proposal comes from an earlier release, which does not check the size.
             refuse(NotTaken::Overloaded);
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Reads that demand more than this node's own state: linearizable, or of a minimum revision.
+//! Reads with a consistency requirement: linearizable, or at a minimum revision.
 
 use quorate_core::time::Revision;
 use tokio::time::Instant;
@@ -12,7 +12,8 @@ impl Node {
     /// anywhere before this call (read index, Raft dissertation §6.4).
     ///
     /// # Errors
-    /// [`ReadError`] when no leader confirms it, or this node does not catch up, in time.
+    /// [`ReadError`] if no leader confirms the read index, or this node does not catch up, before
+    /// the deadline.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
         let started = Instant::now();
         let inner = &self.inner;

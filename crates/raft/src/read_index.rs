@@ -1,5 +1,5 @@
-//! Up to which entry a read must wait that is to see every write that was acknowledged before it (read
-//! index, Raft dissertation §6.4). The leader knows, once a majority has confirmed that it still leads.
+//! Obtains the read index: the entry that a linearizable read must wait for (Raft dissertation
+//! §6.4). The leader returns it after a majority has confirmed its leadership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use crate::peer::{Client, wire};
 use crate::peers::Peers;
 use crate::types::{LogIndex, term_of};
 
-/// Longest that one question to a leader may take: it may have stopped, and another leads.
+/// Timeout of one request to the leader, which may have stopped and been replaced.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(1);
 /// Pause between attempts while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// See the module.
+/// The source of read indexes, from the local Raft or the remote leader.
 pub(crate) struct ReadIndex {
     peers: Arc<Peers>,
     raft: Raft,
     followed: Arc<Followed>,
     leader: watch::Receiver<Option<Leader>>,
-    /// The connection to the leader, kept while it leads.
+    /// The cached client of the current leader.
     held: Mutex<Option<(Leader, Client)>>,
 }
 
@@ -40,7 +40,7 @@ impl ReadIndex {
         Self { peers, raft, followed: Arc::new(followed), leader, held: Mutex::new(None) }
     }
 
-    /// Asks until a leader answers.
+    /// Returns a read index, retrying until a leader responds.
     pub(crate) async fn ask(&self) -> LogIndex {
         loop {
             let leader = self.leader.borrow().clone();
@@ -59,7 +59,7 @@ impl ReadIndex {
         }
         let mut client = self.client_of(leader)?;
         let asked = client.read_index(wire::ReadIndexRequest {});
-        // A new connection to the leader, and one from the leader to a follower.
+        // Allows for a new connection to the leader, and another from the leader to a follower.
         let limit = self.peers.round_trips.extend(ATTEMPT_LIMIT, 6);
         let reply = tokio::time::timeout(limit, asked).await.ok()?.ok()?;
         reply.into_inner().index
@@ -77,12 +77,13 @@ impl ReadIndex {
         Some(client)
     }
 
-    /// The read index, if this node leads and a majority confirms it. Concurrent calls share questions.
+    /// Returns the read index if this node leads and a majority confirms it. Concurrent calls share
+    /// requests.
     pub(crate) async fn own(&self) -> Option<LogIndex> {
         let index = async { self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(drop) };
         let promised = async { self.followed.term_of_majority().await.ok_or(()) };
         let ((index, _), promised) = tokio::try_join!(index, promised).ok()?;
-        // Nobody can have led, and written, in a later term before both were asked.
+        // No leader of a later term can have committed a write before both checks started.
         (promised <= term_of(index.log_id())).then(|| index.index())
     }
 }

@@ -1,9 +1,15 @@
-//! Which release this is, and what it can apply.
+//! The version and feature level of this release.
 
-/// What this release can apply. Level 1 is release 0.1; 2 adds the feature level itself, retired
-/// nodes and checkpoints; 3 history, gray releases, namespaces and atomic changes; 4 cells; 5 gray
-/// releases that end with their configuration; 6 steady time apart from the date; 7 who may do what.
+/// The highest feature level that this release supports.
+///
+/// - 1: release 0.1
+/// - 2: the feature level itself, retired nodes and checkpoints
+/// - 3: history, gray releases, namespaces and atomic changes
+/// - 4: KV entries (cells)
+/// - 5: gray releases that are removed with their config
+/// - 6: steady time stored separately from the date
+/// - 7: access control
 pub const FEATURE_LEVEL: u32 = 7;
 
-/// As nodes tell each other and operators.
+/// The version that this node reports to peers and operators.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

@@ -1,10 +1,11 @@
-//! A backup becomes a cluster of one: always under a new cluster id and a new node id, so that it
-//! is never taken for the cluster that it came from. The revision is raised ([`RevisionBump`]),
-//! because the original cluster may have issued higher ones as fencing tokens after the backup.
+//! Restores a backup as a single-node cluster. The cluster ID and node ID are always new, so that
+//! the result is never mistaken for the original cluster. The revision is raised
+//! ([`RevisionBump`]), because the original cluster may have issued higher ones as fencing tokens
+//! after the backup.
 //!
-//! It is built inside the data directory, which may be a mounted volume: that can be neither renamed
-//! nor replaced, and what is beside it may be another file system or not writable. The identity comes
-//! last: without it no node starts there, and the next restore begins anew.
+//! The restore works inside the data directory, which may be a mount point: it cannot be renamed or
+//! replaced, and its parent may be read-only or on another file system. The identity is written
+//! last. Without it, no node starts there and the next restore starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -63,14 +64,14 @@ impl RevisionBump {
     }
 }
 
-/// What was restored, and as what.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster_id: u64,
-    /// Its only node.
+    /// The ID of its only node.
     pub node_id: u64,
-    /// Revision of the last write that it includes.
+    /// Revision of the last write in the backup.
     pub revision: u64,
     /// Revision at which the new cluster starts.
     pub raised_revision: u64,
@@ -78,26 +79,26 @@ pub struct Restored {
     pub is_clock_unusable: bool,
     /// Number of configurations.
     pub configs: usize,
-    /// Hash of the state as it was in the cluster that it came from, at that revision.
+    /// The state hash that the original cluster had at `revision`.
     pub state_hash: [u8; 16],
 }
 
-/// Why nothing was restored. The data directory has what it had.
+/// A failed restore. The data directory keeps its previous content.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The backup.
+    /// The backup cannot be read or is corrupt.
     #[error(transparent)]
     Backup(#[from] DumpError),
-    /// Something is there.
+    /// The data directory is not empty.
     #[error("{} is not empty (it contains {found:?}): restore into an empty data directory",
         data_dir.display())]
     NotEmpty {
         /// The data directory.
         data_dir: PathBuf,
-        /// One of the names in it.
+        /// The name of one entry in the directory.
         found: OsString,
     },
-    /// The backup includes nothing.
+    /// The backup contains no applied entry.
     #[error("the backup is empty: its node had not applied any log entry")]
     Nothing,
     /// The raised revision would be too high.
@@ -111,21 +112,21 @@ pub enum RestoreError {
         /// The amount to add.
         amount: u64,
     },
-    /// The data directory cannot be taken.
+    /// The data directory cannot be created or locked.
     #[error(transparent)]
     Directory(#[from] StartError),
-    /// The identity.
+    /// The identity cannot be written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log.
+    /// The Raft log cannot be created.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The file system.
+    /// Another file system operation failed.
     #[error("cannot {what}")]
     Io {
-        /// What was tried.
+        /// The failed operation.
         what: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
@@ -135,24 +136,24 @@ fn failed(what: &'static str) -> impl FnOnce(io::Error) -> RestoreError {
     move |source| RestoreError::Io { what, source }
 }
 
-/// Reads a backup and verifies all of it. Blocking.
+/// Reads and verifies a complete backup. Blocking.
 ///
 /// # Errors
-/// [`RestoreError::Backup`].
+/// [`RestoreError::Backup`] if the file is unreadable or corrupt.
 pub fn read(backup: &Path) -> Result<State, RestoreError> {
     Ok(dump::read(backup)?.0)
 }
 
-/// What an empty data directory may have: a file system's own folder, and the file whose lock a node
-/// or a restore has held.
+/// Entries allowed in an empty data directory: the file system's `lost+found`, and the lock file of
+/// an earlier node or restore.
 const NO_DATA: [&str; 2] = [LOST_AND_FOUND, "LOCK"];
-/// What a restore makes before the identity.
+/// The directories that a restore creates before the identity.
 const PARTS: [&str; 2] = ["raft", "snapshot"];
 
-/// Makes a data directory of a backup. A node starts on all of it or not at all.
+/// Creates a data directory from a backup. A node can start on it only if the restore completed.
 ///
 /// # Errors
-/// [`RestoreError`].
+/// [`RestoreError`] if the backup is invalid, or the directory is not empty or cannot be written.
 pub async fn restore(
     backup: &Path,
     data_dir: &Path,
@@ -174,7 +175,8 @@ pub async fn restore(
     // A revision is a log index, so the new log starts that much later.
     let restored = build(&state, log_id(term, index + amount), data_dir).await;
     if restored.is_err() && is_half_restored(data_dir) {
-        // What stays is known as a part of a restore.
+        // If the cleanup fails, the marker still identifies the leftovers as an interrupted
+        // restore.
         let cleared = clear(data_dir);
         drop(cleared.and_then(|()| if is_new { fs::remove_dir_all(data_dir) } else { Ok(()) }));
     } else if is_new {
@@ -192,7 +194,7 @@ pub async fn restore(
     })
 }
 
-/// Refuses a directory with anything in it that is not known to be worthless.
+/// Rejects a directory that contains anything not known to be disposable.
 fn refuse_data(data_dir: &Path) -> Result<(), RestoreError> {
     let entries = match fs::read_dir(data_dir) {
         Ok(entries) => entries,
@@ -206,7 +208,7 @@ fn refuse_data(data_dir: &Path) -> Result<(), RestoreError> {
     for entry in entries {
         let entry = entry.map_err(failed("read the data directory"))?;
         let found = entry.file_name();
-        // It may have a disk of its own, which is mounted before.
+        // `sled/` may be the mount point of a separate, empty volume.
         let is_bare_store = || found == "sled" && is_bare(&entry.path()).unwrap_or(false);
         if !worthless.iter().any(|name| found == **name) && !is_bare_store() {
             return Err(RestoreError::NotEmpty { data_dir: data_dir.to_owned(), found });
@@ -215,7 +217,7 @@ fn refuse_data(data_dir: &Path) -> Result<(), RestoreError> {
     Ok(())
 }
 
-/// Removes what a restore made that did not end; the mark of it last.
+/// Deletes the files of an incomplete restore, and then its marker.
 fn clear(data_dir: &Path) -> io::Result<()> {
     clear_parts(data_dir)?;
     fs::remove_file(data_dir.join(RESTORING))
@@ -234,11 +236,11 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     Identity::begin_restoring(dir)?;
     crash::point("restore-begun");
     clear_parts(dir).map_err(failed("delete the files of an interrupted restore"))?;
-    // JSON and the wire treat 0 as "none".
+    // JSON and the peer protocol treat 0 as "none".
     let draw =
         || Host::default().random().map(|id| id.max(1)).map_err(failed("generate a random ID"));
     let (node_id, cluster_id) = (draw()?, draw()?);
-    // Its addresses are told by the settings it is started with.
+    // The node gets its addresses from its settings at startup.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
         .map_err(|error| failed("create the single-node membership")(io::Error::other(error)))?;
@@ -263,7 +265,7 @@ async fn build(state: &State, last: LogId, dir: &Path) -> Result<(u64, u64), Res
     tokio::task::spawn_blocking(move || handle.shutdown())
         .await
         .map_err(|error| failed("close the Raft log")(io::Error::other(error)))?;
-    // All names are durable before the one that makes them a node's.
+    // Make all other names durable before the identity, which makes the directory usable.
     sync(dir).map_err(failed("sync the data directory"))?;
     crash::point("restore-built");
     Identity::end_restoring(dir, node_id, cluster_id)?;

@@ -1,6 +1,6 @@
-//! Room for connections. Each is an open file, and a process has a limit of those: all listeners take
-//! from one number, so that the log always finds a file for its next segment. Clients leave some
-//! places to the other nodes, without which this one would not take part.
+//! The connection limit. Each connection uses a file descriptor, so all listeners share one limit
+//! that leaves descriptors for the log's next segment. Part of the limit is reserved for peers,
+//! without which this node could not participate in the cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,25 +11,26 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-/// Guests at one time, beyond all places: one for so many of these, and no more than so many.
+/// One overflow connection is allowed per this many regular ones, up to `MOST_GUESTS`.
 const PLACES_PER_GUEST: usize = 8;
 const MOST_GUESTS: usize = 16;
-/// After a failure to accept.
+/// Delay after a failed accept.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Who connects.
+/// The class of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Who {
-    /// Over HTTP, gRPC or DNS.
+    /// An HTTP, gRPC or DNS client.
     Client,
     /// Another node.
     Peer,
-    /// Who comes over HTTP when clients have all their places. It may be a probe: a full node that
-    /// did not answer it would be restarted, and its clients would fill the next one.
+    /// An HTTP overflow connection, accepted when the client limit is reached. It may be a liveness
+    /// probe: if a full node ignored it, the node would be restarted and its clients would fill the
+    /// next one.
     Guest,
 }
 
-/// How many connections there may be, and how many there are. Clones share it.
+/// The connection limiter. Clones share the counts.
 #[derive(Debug, Clone)]
 pub struct Room(Arc<Places>);
 
@@ -58,19 +59,19 @@ impl Taken {
 }
 
 impl Room {
-    /// For so many connections, of which clients leave `for_peers` to other nodes.
+    /// Creates a limiter for `places` connections, of which `for_peers` are reserved for peers.
     #[must_use]
     pub fn new(places: usize, for_peers: usize) -> Self {
         Self(Arc::new(Places { places, for_peers, taken: Mutex::default() }))
     }
 
-    /// Connections that clients can have.
+    /// Returns the maximum number of client connections.
     #[must_use]
     pub fn for_clients(&self) -> usize {
         self.0.places.saturating_sub(self.0.for_peers)
     }
 
-    /// A place, if there is one.
+    /// Acquires a permit for one connection, or returns `None` at the limit.
     #[must_use]
     pub fn place(&self, who: Who) -> Option<Seat> {
         let Places { places, for_peers, taken } = &*self.0;
@@ -87,7 +88,7 @@ impl Room {
     }
 }
 
-/// One connection's place, until it is dropped.
+/// The permit of one connection, released on drop.
 #[derive(Debug)]
 pub struct Seat {
     room: Room,
@@ -95,7 +96,7 @@ pub struct Seat {
 }
 
 impl Seat {
-    /// Whose it is.
+    /// Returns the class of the connection.
     #[must_use]
     pub const fn who(&self) -> Who {
         self.who
@@ -108,8 +109,8 @@ impl Drop for Seat {
     }
 }
 
-/// The next connection. An error of one connection is passed over; what this process or its system has
-/// too little of, files above all, is waited out.
+/// Accepts the next connection. Ignores errors of a single connection, and retries while a resource
+/// such as file descriptors is exhausted.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     let mut is_waiting = false;
     loop {
@@ -125,7 +126,7 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
                 if !std::mem::replace(&mut is_waiting, true) {
                     tracing::warn!(%error, "failed to accept a connection; retrying");
                 }
-                // Else the loop would spin until something is closed.
+                // Without a pause, the loop would spin until a descriptor is closed.
                 sleep(PAUSE).await;
             }
         }
@@ -154,7 +155,7 @@ mod tests {
         let peers = take(Who::Peer, 9);
         assert_eq!((clients.len(), peers.len()), (3, 2));
         clients.pop();
-        // Who needs more than was left takes what is free.
+        // Peers may exceed their reservation while permits are free.
         let more = take(Who::Peer, 9);
         assert_eq!((more.len(), take(Who::Client, 9).len()), (1, 0));
         assert_eq!(take(Who::Guest, 9).len(), 1);

@@ -1,7 +1,8 @@
-//! Snapshot files: built beside apply, received from a leader, the newest two kept.
+//! Snapshot files, built concurrently with apply or received from a leader. The newest two are
+//! retained.
 //!
-//! A file is complete under its final name or not there at all. What is in it, and how damage is
-//! found, is `quorate_core::store::dump`.
+//! A file gets its final name only when it is complete. `quorate_core::store::dump` defines the
+//! format and its checksums.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -20,15 +21,15 @@ use crate::host::Host;
 use crate::members;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
 
-/// openraft's snapshot with our file in it.
+/// An openraft snapshot whose data is a [`SnapshotFile`].
 pub type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
-/// Newest snapshots kept.
+/// Number of snapshots retained.
 const KEPT: usize = 2;
 const SUFFIX: &str = "snap";
-/// The beginning of a snapshot that is being received.
+/// The file name of a partially received snapshot.
 const PARTIAL: &str = "incoming.part";
-/// Writing is paced to this rate, so that the log's fsync does not wait behind it; so is reading.
+/// Rate limit for writing and verifying snapshots, so that the log's fsyncs are not delayed.
 const BYTES_PER_SECOND: u64 = 50 << 20;
 
 /// One snapshot file; a received one that was never installed is deleted when dropped.
@@ -36,7 +37,7 @@ const BYTES_PER_SECOND: u64 = 50 << 20;
 pub struct SnapshotFile {
     path: Arc<OwnedPath>,
     size_bytes: u64,
-    /// What is in a received file, read when it was verified.
+    /// The state in a received file, loaded during verification.
     state: Option<State>,
 }
 
@@ -49,20 +50,20 @@ struct OwnedPath {
 impl Drop for OwnedPath {
     fn drop(&mut self) {
         if self.is_temporary {
-            // A leftover is swept at the next start.
+            // The next start deletes any leftover.
             drop(discard(&self.path));
         }
     }
 }
 
 impl SnapshotFile {
-    /// Where it is.
+    /// Returns the file's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path.path
     }
 
-    /// Its length.
+    /// Returns the file's size.
     #[must_use]
     pub const fn size_bytes(&self) -> u64 {
         self.size_bytes
@@ -82,11 +83,11 @@ pub struct SnapshotDir {
     dir: PathBuf,
     cluster_id: Arc<std::sync::OnceLock<u64>>,
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
-    /// The newest position whose file was read or written as a whole by this process.
+    /// The log ID of the newest snapshot that this process has fully read or written.
     verified: Mutex<Option<LogId>>,
     failures: Mutex<BuildFailures>,
     incoming: AtomicU64,
-    /// Ends a build that is under way.
+    /// Set to abort a build in progress.
     stopping: AtomicBool,
 }
 
@@ -95,10 +96,10 @@ fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
 }
 
 impl SnapshotDir {
-    /// Opens the directory, sweeps what was left half written. Blocking.
+    /// Opens the directory and discards incomplete files. Blocking.
     ///
     /// # Errors
-    /// When the directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn open(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         for entry in fs::read_dir(dir)? {
@@ -107,7 +108,7 @@ impl SnapshotDir {
             let is_kept = path.extension().is_some_and(|suffix| suffix == SUFFIX)
                 || path.file_name().is_some_and(|name| name == PARTIAL)
                 || is_discarded(&path);
-            // A file system of its own has a folder there that is not ours.
+            // Leave directories alone: a separate file system has `lost+found` here.
             if !is_kept && !entry.file_type()?.is_dir() {
                 discard(&path)?;
             }
@@ -115,7 +116,7 @@ impl SnapshotDir {
         Self::look(dir, cluster_id)
     }
 
-    /// The directory as it is, to be read.
+    /// Opens the directory for reading, without modifying it.
     pub(crate) fn look(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> io::Result<Self> {
         let dir = dir.to_owned();
         Ok(Self {
@@ -129,7 +130,7 @@ impl SnapshotDir {
         })
     }
 
-    /// Files by position, newest first.
+    /// Returns the snapshot files with their log IDs, newest first.
     pub(crate) fn files(&self) -> io::Result<Vec<(LogId, PathBuf)>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
@@ -144,30 +145,29 @@ impl SnapshotDir {
         Ok(files)
     }
 
-    /// The position of the newest file by name, without reading it.
+    /// Returns the log ID in the newest file's name, without reading the file.
     ///
     /// # Errors
-    /// When the directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn newest_position(&self) -> io::Result<Option<LogId>> {
         Ok(self.files()?.first().map(|(id, _)| *id))
     }
 
-    /// The cluster's feature level when the newest file was written; 0 when there is none, or when it does
-    /// not say.
+    /// Returns the feature level in the newest snapshot, or 0 if there is no snapshot or it records
+    /// none.
     ///
     /// # Errors
-    /// When the directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub(crate) fn newest_level(&self) -> io::Result<u32> {
         let newest = self.files()?.into_iter().next();
         let head = newest.and_then(|(_, path)| dump::head(&path).ok());
         Ok(head.map_or(0, |head| head.feature_level))
     }
 
-    /// Reads the newest file that verifies. Damaged ones are reported and left where they are.
-    /// Blocking.
+    /// Loads the newest valid snapshot. Corrupt files are logged and left in place. Blocking.
     ///
     /// # Errors
-    /// When the directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn load_newest(&self) -> io::Result<Option<State>> {
         for (id, path) in self.files()? {
             match dump::read(&path) {
@@ -181,20 +181,20 @@ impl SnapshotDir {
         Ok(None)
     }
 
-    /// Remembers the newest file as the current snapshot, by its head alone: a start does not wait for
-    /// the rest, which [`Self::verify_newest`] reads. Blocking.
+    /// Makes the newest file the current snapshot after reading only its header, to keep startup
+    /// fast. [`Self::verify_newest`] reads the rest. Blocking.
     ///
     /// # Errors
-    /// When a file cannot be read.
+    /// Fails if a file cannot be read.
     pub fn adopt_newest(&self, purged: Option<LogId>) -> io::Result<()> {
         let verified = *self.verified.lock();
         for (id, path) in self.files()? {
             if Some(id) < purged {
-                // The log no longer goes on from it: of no use to anyone. Raft builds a new one.
+                // The log was purged past this snapshot, so it is useless. Raft builds a new one.
                 return Ok(());
             }
             if verified.is_some_and(|verified| id > verified) {
-                // The state was to be read from it, and it is damaged.
+                // Loading the state already found this file corrupt.
                 continue;
             }
             match dump::head(&path) {
@@ -210,8 +210,8 @@ impl SnapshotDir {
         Ok(())
     }
 
-    /// Reads all of the current snapshot, unless this process has done so. False: it is damaged, and
-    /// another is to be built. Blocking, paced.
+    /// Verifies the current snapshot, unless this process already has. Returns false if it is
+    /// corrupt and must be replaced. Blocking and rate-limited.
     pub(crate) fn verify_newest(&self, host: &Host) -> bool {
         let Some(RaftSnapshot { meta, snapshot }) = self.current() else { return true };
         let Some(id) = meta.last_log_id.filter(|id| Some(*id) > self.verified()) else {
@@ -222,7 +222,7 @@ impl SnapshotDir {
                 self.is_verified(id);
                 true
             }
-            // The node stops, or a newer one has taken its place meanwhile.
+            // The node is stopping, or a newer snapshot has replaced this one.
             Err(_) if self.stopping.load(Ordering::Relaxed) || self.verified() > Some(id) => true,
             Err(error) => {
                 report(&id, snapshot.path(), &error);
@@ -231,7 +231,7 @@ impl SnapshotDir {
         }
     }
 
-    /// The newest position whose file is known to be whole: the log may be purged up to there.
+    /// Returns the log ID of the newest verified snapshot, up to which the log may be purged.
     pub(crate) fn verified(&self) -> Option<LogId> {
         *self.verified.lock()
     }
@@ -246,7 +246,8 @@ impl SnapshotDir {
         *verified = verified.max(Some(id));
     }
 
-    /// Takes as long as so many bytes may. An error ends the work: the node stops.
+    /// Sleeps to enforce the rate limit for `bytes`. Fails if the node is stopping, which aborts
+    /// the work.
     fn pace(&self, host: &Host, bytes: usize) -> io::Result<()> {
         let nanos = bytes as u64 * 1_000_000_000 / BYTES_PER_SECOND;
         host.pause(Duration::from_nanos(nanos));
@@ -261,7 +262,7 @@ impl SnapshotDir {
         let owned = OwnedPath { path: path.to_owned(), is_temporary: false };
         let file = SnapshotFile { path: Arc::new(owned), size_bytes, state: None };
         let mut newest = self.newest.lock();
-        // A build that ends after a newer snapshot was installed must not take its place.
+        // A build that finishes after a newer snapshot was installed must not replace it.
         let is_newer = newest.as_ref().is_none_or(|(held, _)| held.last_log_id <= meta.last_log_id);
         if is_newer {
             *newest = Some((meta, file.clone()));
@@ -270,12 +271,12 @@ impl SnapshotDir {
         Ok(file)
     }
 
-    /// Ends a build that is under way, with an error.
+    /// Makes any build in progress fail.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
 
-    /// The current snapshot.
+    /// Returns the current snapshot.
     #[must_use]
     pub fn current(&self) -> Option<RaftSnapshot> {
         let newest = self.newest.lock();
@@ -284,10 +285,11 @@ impl SnapshotDir {
             .map(|(meta, file)| RaftSnapshot { meta: meta.clone(), snapshot: file.clone() })
     }
 
-    /// Writes a frozen state to a file and makes it the current snapshot. Blocking, paced.
+    /// Writes a frozen state to a file and makes it the current snapshot. Blocking and
+    /// rate-limited.
     ///
     /// # Errors
-    /// When it cannot be written. What was written is discarded then.
+    /// Fails if the file cannot be written. The partial file is discarded.
     pub(crate) fn build(
         &self,
         host: &Host,
@@ -322,10 +324,10 @@ impl SnapshotDir {
         Ok(RaftSnapshot { meta, snapshot: file })
     }
 
-    /// Verifies a received file, moves it to its place and returns what is in it. Blocking.
+    /// Verifies a received file, gives it its final name, and returns its state. Blocking.
     ///
     /// # Errors
-    /// `InvalidData` when a checksum or the position is not what the leader said.
+    /// `InvalidData` if a checksum is wrong, or the last log ID differs from the leader's.
     pub fn install(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<State> {
         let state = match &file.state {
             Some(state) => state.clone(),
@@ -350,20 +352,20 @@ impl SnapshotDir {
         Ok(state)
     }
 
-    /// Where the parts of a received file become one. It outlives the process.
+    /// Returns the path at which received chunks are assembled. The file survives a restart.
     pub(crate) fn partial(&self) -> PathBuf {
         self.dir.join(PARTIAL)
     }
 
-    /// Verifies the file of which all parts are there, and has it ready to be installed. Blocking.
+    /// Verifies the fully received file and prepares it for installation. Blocking.
     ///
     /// # Errors
-    /// `InvalidData` when it is not whole or not at `position`: it is gone then.
+    /// `InvalidData` if the file is corrupt or not at `position`. The file is then discarded.
     pub(crate) fn received(&self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         let partial = self.partial();
         let state = read_whole(&partial, position).inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                // A leftover is begun anew by whoever sends the next.
+                // If this fails, the next sender restarts the file.
                 drop(discard(&partial));
             }
         })?;
@@ -374,13 +376,13 @@ impl SnapshotDir {
         Ok(SnapshotFile { path, size_bytes, state: Some(state) })
     }
 
-    /// A new name for a received file.
+    /// Returns a new temporary path for a received file.
     fn incoming(&self) -> PathBuf {
         let number = self.incoming.fetch_add(1, Ordering::Relaxed);
         self.dir.join(format!("incoming-{number}.tmp"))
     }
 
-    /// What is left over is tried again the next time.
+    /// Discards all but the newest snapshots. The next call retries failures.
     fn prune(&self) {
         let old = self.files().map(|files| files.into_iter().skip(KEPT));
         let removed = old.and_then(|mut old| old.try_for_each(|(_, path)| discard(&path)));
@@ -394,7 +396,7 @@ fn report(id: &LogId, path: &Path, error: &DumpError) {
     tracing::error!(index = id.index, path = %path.display(), %error, "snapshot verification failed");
 }
 
-/// What is in a received file, if all of it is whole and at `position`.
+/// Reads the state in a received file, and checks that it is intact and at `position`.
 fn read_whole(path: &Path, position: Option<LogId>) -> io::Result<State> {
     let (state, _) = dump::read(path).map_err(into_io)?;
     if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
@@ -432,10 +434,10 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Opens a file for it. Blocking.
+    /// Creates a temporary file for the snapshot. Blocking.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn create(dir: &SnapshotDir) -> io::Result<Self> {
         let path = dir.incoming();
         let file = File::create(&path)?;
@@ -445,27 +447,27 @@ impl Incoming {
     /// Appends a chunk. Blocking.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Fails if the write or fsync fails.
     pub fn write(mut self, chunk: &[u8]) -> io::Result<Self> {
         self.file.write_all(chunk)?;
         self.size_bytes += chunk.len() as u64;
-        // Written back as it comes, so that the last fsync is short.
+        // Flush each chunk, so that the final fsync is short.
         self.file.sync_data()?;
         crash::point("install-chunk-written");
         Ok(self)
     }
 
-    /// What has come.
+    /// Returns the number of bytes received.
     #[must_use]
     pub const fn size_bytes(&self) -> u64 {
         self.size_bytes
     }
 
-    /// Makes it durable and verifies it: what the state machine cannot install would end the
-    /// node. Blocking.
+    /// Syncs and verifies the file, because a snapshot that the state machine cannot install would
+    /// stop the node. Blocking.
     ///
     /// # Errors
-    /// When the disk refuses, or `InvalidData` when the file is not whole or not at `position`.
+    /// Fails on an I/O error, or with `InvalidData` if the file is corrupt or not at `position`.
     pub fn finish(self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         self.file.sync_all()?;
         let state = read_whole(&self.owned.path, position)?;

@@ -1,5 +1,5 @@
-//! What members said last of the space on their disks. Who never said anything has enough: releases of
-//! before do not tell.
+//! The disk space that each member last reported. Older releases do not report it and are assumed
+//! to have enough.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::log::{Lack, Space};
 use crate::types::NodeId;
 
-/// See the module.
+/// The members that are short of space, with the exhausted resource.
 #[derive(Debug, Default)]
 pub(crate) struct Spaces {
     scarce: Mutex<BTreeMap<NodeId, (Space, Lack)>>,
@@ -24,7 +24,7 @@ impl Spaces {
         }
     }
 
-    /// It took no entries, and did not say what it lacks.
+    /// Records that a member rejected entries without naming the exhausted resource.
     pub(crate) fn spent(&self, id: NodeId) {
         self.scarce.lock().entry(id).or_default().0 = Space::Spent;
     }
@@ -37,7 +37,8 @@ impl Spaces {
         self.scarce.lock().values().any(|(space, _)| *space == Space::Spent)
     }
 
-    /// What those without any lack: files only if that is so everywhere.
+    /// Returns the resource that the members without space lack. It is `Files` only if that applies
+    /// to all of them.
     pub(crate) fn lack(&self) -> Lack {
         let scarce = self.scarce.lock();
         let mut spent = scarce.values().filter(|(space, _)| *space == Space::Spent);
@@ -53,7 +54,7 @@ mod tests {
     fn files_are_what_is_missing_if_nobody_lacks_room() {
         let spaces = Spaces::default();
         spaces.note(1, Space::Spent, Lack::Files);
-        // As often as it refuses entries.
+        // Rejected entries do not overwrite the reported resource.
         spaces.spent(1);
         spaces.note(2, Space::Little, Lack::Room);
         assert_eq!(spaces.lack(), Lack::Files);

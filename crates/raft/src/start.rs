@@ -1,4 +1,4 @@
-//! Starting a node: its data directory is opened and reconciled, then Raft runs.
+//! Node startup: opens and reconciles the data directory, and then starts Raft.
 
 mod open;
 
@@ -62,8 +62,8 @@ use crate::room::Room;
 use crate::timing::Timing;
 use crate::types::{LogId, NodeId, log_id};
 
-/// After so long a silence another node's connection is asked for a sign of life, and is closed if none
-/// comes for as long again.
+/// Idle time before a peer connection is pinged, and time to wait for the response before closing
+/// it.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
@@ -88,12 +88,12 @@ fn raft_config(timing: Timing) -> Result<openraft::Config, StartError> {
 }
 
 impl Node {
-    /// Opens the data directory and starts the node. Raft, its peers' calls and its own run on a
-    /// thread of their own; announcing and poll deadlines run on the caller's runtime. Other nodes'
-    /// connections take their places in `room`.
+    /// Opens the data directory and starts the node. Raft and all peer calls run on a dedicated
+    /// thread. Change notifications and long-poll deadlines run on the caller's runtime. Peer
+    /// connections take their permits from `room`.
     ///
     /// # Errors
-    /// [`StartError`] says what to do.
+    /// [`StartError`] describes the cause and the remedy.
     pub async fn start(
         config: NodeConfig,
         peer_listener: TcpListener,
@@ -133,7 +133,7 @@ impl Node {
     /// listener. Peers' calls come through [`Node::peer_calls`].
     ///
     /// # Errors
-    /// As [`Node::start`].
+    /// Fails like [`Node::start`].
     pub async fn start_simulated(config: NodeConfig) -> Result<Self, StartError> {
         let opened = open(&config)?;
         let here = tokio::runtime::Handle::current();
@@ -142,19 +142,19 @@ impl Node {
         Ok(Self { inner })
     }
 
-    /// Takes peers' calls in place of a listener.
+    /// Returns a service that handles peer calls without a listener.
     #[must_use]
     pub fn peer_calls(&self) -> PeerCalls {
         PeerCalls(self.inner.peer_server())
     }
 }
 
-/// The receiving end of the peers' calls of one node.
+/// A node's peer service, for direct calls from a simulation.
 #[derive(Debug, Clone)]
 pub struct PeerCalls(PeerServer<PeerService>);
 
 impl PeerCalls {
-    /// Answers one call.
+    /// Handles one call.
     pub async fn call(&mut self, request: http::Request<Body>) -> http::Response<Body> {
         match self.0.call(request).await {
             Ok(response) => response,
@@ -163,7 +163,7 @@ impl PeerCalls {
     }
 }
 
-/// What this process shows the others.
+/// Returns the credentials that this process presents to its peers.
 fn credentials(config: &NodeConfig, identity: &Identity) -> Result<Credentials, StartError> {
     let nonce = config.host.random().map_err(StartError::Random)?;
     let is_old = identity.made_at() < ACCESS_LEVEL;
@@ -181,7 +181,8 @@ fn credentials(config: &NodeConfig, identity: &Identity) -> Result<Credentials, 
     })
 }
 
-/// Ends an earlier leadership, and cuts off what the state contradicts.
+/// Steps down from any earlier leadership, and truncates entries that conflict with the applied
+/// state.
 async fn settle(log: &mut LogStore, id: NodeId, applied: Option<LogId>) -> io::Result<()> {
     leader::resign(log, id).await?;
     log.cut_contradicted(applied).await
@@ -198,7 +199,7 @@ async fn assemble(
     let id = identity.node_id();
     let host = config.host.clone();
     let credentials = credentials(&config, &identity)?;
-    // A snapshot may reach further than the log that it was installed beside.
+    // An installed snapshot may be ahead of the log.
     let applied = state.header().applied.map(|(term, index)| log_id(term, index));
     settle(&mut log, id, applied).await.map_err(io_error("recover the Raft log"))?;
     let myself = Arc::new(Myself {
@@ -294,7 +295,7 @@ async fn assemble(
     Ok(inner)
 }
 
-/// Under simulation the order in which listeners are woken must not depend on chance.
+/// Creates the watch index. Under simulation, listeners must wake in a deterministic order.
 fn watch_index(host: &Host) -> WatchIndex {
     if host.is_simulated() { WatchIndex::unseeded() } else { WatchIndex::new() }
 }
@@ -306,7 +307,7 @@ fn sorted(peers: &[String]) -> Vec<String> {
 }
 
 impl Inner {
-    /// The only voter has nobody to wait for.
+    /// Starts an election immediately if this node is the only voter.
     async fn stand_if_alone(self: Arc<Self>) {
         let mut voters = self.peers.members().into_iter().filter(|(_, _, votes)| *votes);
         let is_alone =
@@ -326,8 +327,8 @@ impl Inner {
         self.spawn_on(runtime, Arc::clone(self).clear(folders.into()));
     }
 
-    /// Announcing, deadlines and what concerns instances run beside the front-ends, whose tasks they
-    /// wake.
+    /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
+    /// handlers, whose tasks they wake.
     fn announce_on(self: &Arc<Self>, runtime: &tokio::runtime::Handle) {
         let inner = Arc::clone(self);
         let announce = async move {
@@ -395,7 +396,7 @@ impl Inner {
         let serve = tonic::transport::Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            // A node that lost its power or its link closes nothing.
+            // A peer that loses power or its network does not close its connections.
             .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
             .add_service(service)

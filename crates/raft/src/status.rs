@@ -1,4 +1,4 @@
-//! What a node says of itself and of its cluster, for probes, operators and tests.
+//! The status of a node and its cluster, for probes, operators and tests.
 
 use std::time::Duration;
 
@@ -7,80 +7,80 @@ use quorate_core::store::Fingerprint;
 use crate::problem::Problem;
 use crate::types::{LogIndex, Member, NodeId};
 
-/// Part of a node in its cluster.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Leads its term.
+    /// The leader of the current term.
     Leader,
-    /// Votes and follows.
+    /// A voter that replicates the leader's log.
     Follower,
-    /// Asks for votes.
+    /// A voter that is requesting votes.
     Candidate,
-    /// Follows and does not vote.
+    /// A member that replicates the log and does not vote.
     Learner,
 }
 
-/// A member as this node knows it.
+/// This node's view of one member.
 #[derive(Debug, Clone)]
 pub struct MemberStatus {
-    /// Its identity.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Where it is found.
+    /// The member's addresses.
     pub member: Member,
-    /// Whether it votes.
+    /// Whether the member is a voter.
     pub is_voter: bool,
-    /// Whether it answered this node lately; true for this node itself.
+    /// Whether the member responded to this node recently. True for this node itself.
     pub is_reachable: bool,
     /// The round-trip time from this node; `None` for this node and for an unreachable member.
     pub round_trip: Option<Duration>,
-    /// The last entry that its log is known to have; the leader alone knows it of others.
+    /// The last index known to be in the member's log. Only the leader knows it for other members.
     pub matching_index: Option<LogIndex>,
     /// Why a learner does not vote yet, and what an operator can do about it.
     pub waits: Option<String>,
-    /// The release that it runs, if it has told this node.
+    /// The member's release, if it has reported one.
     pub release: Option<String>,
-    /// What that release can apply.
+    /// The highest feature level that the member supports, if known.
     pub feature_level: Option<u32>,
 }
 
-/// One node's view at one moment.
+/// A point-in-time view of one node and its cluster.
 #[derive(Debug, Clone)]
 pub struct Status {
-    /// This node.
+    /// This node's ID.
     pub id: NodeId,
     /// This node's addresses.
     pub me: Member,
-    /// The cluster, `None` before founding or joining.
+    /// The cluster ID, or `None` before bootstrapping or joining.
     pub cluster_id: Option<u64>,
-    /// What this node is.
+    /// This node's role.
     pub role: Role,
-    /// Its current term.
+    /// This node's current term.
     pub term: u64,
-    /// Whom it voted for in this term.
+    /// The node that this node voted for in the current term.
     pub voted_for: Option<NodeId>,
-    /// The leader it knows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
     /// All members, voters and learners.
     pub members: Vec<MemberStatus>,
-    /// Last entry in its log.
+    /// Index of the last entry in the log.
     pub last_index: Option<LogIndex>,
-    /// Last committed entry it knows of.
+    /// Index of the last entry known to be committed.
     pub commit_index: Option<LogIndex>,
-    /// Last applied entry.
+    /// Index of the last applied entry.
     pub applied_index: Option<LogIndex>,
-    /// Last entry of its newest snapshot.
+    /// Index of the last entry in the newest snapshot.
     pub snapshot_index: Option<LogIndex>,
-    /// Last entry that its log no longer has.
+    /// Index of the last purged entry.
     pub purged_index: Option<LogIndex>,
-    /// Its state at one revision.
+    /// The hash of the state, with its revision.
     pub fingerprint: Fingerprint,
-    /// Commands up to this level are proposed; at least 1.
+    /// The cluster's feature level, which limits the commands that are proposed. At least 1.
     pub feature_level: u32,
-    /// Knows a leader and has applied to within a bound of what it knows to be committed.
+    /// Whether this node knows a leader and has applied nearly all committed entries.
     pub is_ready: bool,
-    /// Before there is a cluster: the addresses that have to answer first.
+    /// The peer addresses that must respond before the cluster can bootstrap.
     pub waits_for: Vec<String>,
-    /// What an operator must act on.
+    /// The active alarms.
     pub problems: Vec<Problem>,
 }
 
@@ -102,8 +102,8 @@ mod tests {
     use crate::trim::HistoryBounds;
     use crate::types::Member;
 
-    /// A status that looked at the leader twice, with a change of leader waiting in between, waited
-    /// for ever.
+    /// Regression test: `status` deadlocked when it borrowed the leader twice with a leader change
+    /// waiting in between.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_status_is_answered_while_the_leader_changes() {
         let home = tempfile::tempdir().unwrap();
@@ -148,7 +148,7 @@ mod tests {
             }
         });
         if ended.recv_timeout(Duration::from_secs(30)).is_err() {
-            // A node in this state cannot be stopped, and a panic would wait for it.
+            // A deadlocked node cannot be stopped, and unwinding would wait for it.
             eprintln!("no status within 30 s: the node hangs");
             std::process::abort();
         }

@@ -1,5 +1,5 @@
-//! Keeping the history bounded: the leader, now and then, removes records that are too old or too
-//! many. What it removes is a command like any other, so that all replicas remove the same.
+//! History retention. The leader periodically removes entries that exceed the age, count or size
+//! limits. It does so with a replicated command, so that all replicas remove the same entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use crate::inner::Inner;
 const LOOK_EVERY: Duration = Duration::from_mins(1);
 /// Interval at which the leader compares the history's size with its limit.
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Records removed by one command: it is applied at one go.
+/// Maximum number of entries removed by one command, which is applied in one step.
 const AT_ONCE: u32 = 1000;
 const LIMIT: Duration = Duration::from_secs(5);
-/// For so long the date must not have jumped before records go by their age: what a wrong clock removes
-/// does not come back when the clock is right again.
+/// Time without a clock jump that is required before entries expire by age. Entries removed because
+/// of a wrong clock cannot be recovered.
 const EVEN: Duration = Duration::from_hours(1);
 
-/// How much history is kept. Counts on the leader.
+/// History retention limits. Only the leader's values are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HistoryBounds {
-    /// Older records go.
+    /// The maximum age of an entry.
     pub keep: Duration,
-    /// Records of one configuration, at most [`history::MAX_VERSIONS`].
+    /// The maximum number of entries per config, at most [`history::MAX_VERSIONS`].
     pub versions: u32,
 }
 
@@ -38,7 +38,7 @@ impl Default for HistoryBounds {
 }
 
 impl Inner {
-    /// Runs on every node, works on the leader.
+    /// Enforces the retention limits whenever this node leads. Runs on every node.
     pub(crate) async fn trim(self: Arc<Self>, bounds: HistoryBounds) {
         tokio::join!(self.trim_by_age_and_count(bounds), self.trim_by_size());
     }
@@ -78,7 +78,7 @@ impl Inner {
         }
     }
 
-    /// Removes some; whether there may be more.
+    /// Removes one batch of entries. Returns whether more may remain.
     async fn trim_once(&self, trim: TrimHistory) -> bool {
         if self.feature_level() < history::LEVEL || !self.applied.store.would_trim(trim) {
             return false;
@@ -96,7 +96,7 @@ impl Inner {
     }
 }
 
-/// Since when the date has not jumped.
+/// A detector of jumps in the date.
 struct Pace {
     last: (LogTime, Instant),
     since: Instant,
@@ -108,7 +108,7 @@ impl Pace {
         Self { last: (date, now), since: now }
     }
 
-    /// For how long it has not, now that it is this.
+    /// Records the current date, and returns the time since the last jump.
     fn look(&mut self, date: LogTime) -> Duration {
         let (last, at) = self.last;
         let passed = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);

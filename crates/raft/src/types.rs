@@ -1,6 +1,6 @@
-//! Raft's own types: node id, member, entry, and the configuration that openraft is built with.
+//! The Raft types: node ID, member, log entry, and openraft's type configuration.
 //!
-//! Everything of openraft stays inside this crate.
+//! All use of openraft stays inside this crate.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use quorate_core::command::Reply;
 use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 
-/// openraft's parameters. One leader per term: the standard leader id.
+/// openraft's type parameters. They use the standard leader ID, which allows one leader per term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -39,11 +39,11 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// Takes the result of one write: a function that is called once, on openraft's own thread.
+/// A callback that receives the result of one write. It is called once, on openraft's thread.
 pub struct Outlet<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Outlet<T> {
-    /// Must be quick and must not block.
+    /// Wraps a callback, which must be fast and must not block.
     pub fn new(take: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(take))
     }
@@ -58,29 +58,30 @@ impl<T: openraft::OptionalSend + 'static> Responder<TypeConfig, T> for Outlet<T>
 /// Random 64-bit identity of a node, kept in its data directory and never reused.
 pub type NodeId = u64;
 
-/// A log index: 0 is the membership entry of founding.
+/// A log index. Entry 0 is the bootstrap membership.
 pub type LogIndex = u64;
 
-/// The revision of an entry: the log index counted from 1, so that 0 means "nothing yet".
+/// Returns the revision of an entry: its log index plus 1, so that revision 0 means "nothing
+/// applied".
 #[must_use]
 pub const fn revision_of(index: LogIndex) -> Revision {
     Revision(index + 1)
 }
 
-/// (term, index) of an entry.
+/// The term and index of an entry.
 pub type LogId = openraft::alias::LogIdOf<TypeConfig>;
 /// A vote: term, candidate, whether a majority granted it.
 pub type Vote = openraft::alias::VoteOf<TypeConfig>;
 /// An entry of the log.
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;
-/// Who is a member, and who of them votes.
+/// The members, and which of them are voters.
 pub(crate) type Membership = openraft::Membership<NodeId, Member>;
-/// The members as of some entry.
+/// A membership with the ID of its log entry.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-/// What a snapshot covers.
+/// The last log ID and membership of a snapshot.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// A sealed proposal (`quorate_core::record::seal`): bytes in an allocation of their own, shared
+/// An encoded proposal (`quorate_core::record::seal`). The bytes have their own allocation, shared
 /// by the log, replication and apply.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(pub Bytes);
@@ -97,7 +98,7 @@ impl fmt::Display for Record {
     }
 }
 
-/// Where a member is found. Data, not identity: it may change.
+/// A member's addresses. They can change and are not part of its identity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Member {
     /// `host:port` of its peer listener.
@@ -106,7 +107,7 @@ pub struct Member {
     pub http: String,
     /// `host:port` where clients reach its gRPC listener.
     pub grpc: String,
-    /// Never promoted to a voter by itself.
+    /// Whether the member is excluded from automatic promotion to voter.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stays_learner: bool,
 }
@@ -117,13 +118,13 @@ impl fmt::Display for Member {
     }
 }
 
-/// A log id from its parts.
+/// Creates a log ID.
 #[must_use]
 pub const fn log_id(term: u64, index: LogIndex) -> LogId {
     LogId { leader_id: openraft::vote::leader_id_std::CommittedLeaderId { term }, index }
 }
 
-/// The term of a log id.
+/// Returns the term of a log ID.
 #[must_use]
 pub const fn term_of(id: &LogId) -> u64 {
     id.leader_id.term

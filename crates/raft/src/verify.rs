@@ -1,5 +1,5 @@
-//! Checks a data directory while no node uses it, and says what is wrong where. What is in it stays as it
-//! is: the store, which changes when it is opened, is copied for that.
+//! Offline check of a data directory. The check modifies no data: opening the on-disk store writes
+//! to it, so a copy is checked instead.
 
 use std::fs;
 use std::io;
@@ -14,29 +14,29 @@ use crate::log::{self, LogError};
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id, term_of};
 
-/// What a check found, one line for each part.
+/// The results of a check, as one line per finding.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What is there and good.
+    /// The parts that are intact.
     pub good: Vec<String>,
-    /// What heals by itself at the next start.
+    /// Problems that the next start repairs automatically.
     pub heals: Vec<String>,
-    /// What keeps the node from starting, or from having all it acknowledged.
+    /// Problems that prevent the node from starting, or that lose acknowledged writes.
     pub wrong: Vec<String>,
 }
 
-/// Why nothing was checked.
+/// A failure to run the check.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// A node runs on it.
+    /// A running node holds the directory's lock.
     #[error("{0} is in use by a running node: stop it first")]
     InUse(PathBuf),
-    /// It cannot be read.
+    /// The directory cannot be read.
     #[error("{}: {source}", path.display())]
     Io {
-        /// What.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -51,7 +51,7 @@ fn position(id: Option<LogId>) -> String {
 /// Checks a data directory. Blocking.
 ///
 /// # Errors
-/// [`VerifyError`].
+/// [`VerifyError`] if the directory is in use or unreadable.
 pub fn verify(data_dir: &Path) -> Result<Findings, VerifyError> {
     let _lock = lock(data_dir)?;
     let mut findings = Findings::default();
@@ -99,7 +99,7 @@ fn identity(data_dir: &Path, findings: &mut Findings) {
     }
 }
 
-/// Verifies each snapshot; the newest good one's position.
+/// Verifies each snapshot, and returns the log ID of the newest valid one.
 fn snapshots(dir: &Path, findings: &mut Findings) -> Option<LogId> {
     let files = match SnapshotDir::look(dir, Arc::new(OnceLock::new())).and_then(|it| it.files()) {
         Ok(files) => files,
@@ -165,8 +165,8 @@ fn raft_log(dir: &Path, snapshot: Option<LogId>, findings: &mut Findings) -> Opt
     }
 }
 
-/// The store is a copy that is rebuilt when it is damaged. It is looked at in a copy of its own,
-/// because opening it writes.
+/// Checks a copy of the on-disk store, because opening it writes. A corrupt store is not an error,
+/// since the node rebuilds it.
 fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
     if !dir.exists() {
         findings.heals.push("store: missing; it will be rebuilt".to_owned());
@@ -198,7 +198,7 @@ fn store(dir: &Path, last: Option<LogId>, findings: &mut Findings) {
 }
 
 fn load_copy(dir: &Path, findings: &mut Findings) -> io::Result<Loaded> {
-    // The volume may be full, or mounted to be read only.
+    // The volume may be full or read-only, so fall back to the temporary directory.
     let elsewhere = format!("quorate-{}.checking", std::process::id());
     let beside = dir.with_extension("checking");
     let loaded = load_copy_at(&beside, dir, findings);

@@ -1,6 +1,6 @@
-//! What this node knows of ephemeral instances, in a file: so that after a restart of the whole
-//! cluster clients get the last known lists and not empty ones. Beside nodes that kept
-//! running it counts for as long as they would have waited.
+//! A cache file of the ephemeral instances, so that clients get the last known lists instead of
+//! empty ones after the whole cluster restarts. If peers kept running, the cache is valid only for
+//! as long as they would have retained the instances.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use tokio::time::{Instant, sleep};
 use super::Instances;
 use crate::identity::write_durably;
 
-/// Between two writes, if anything changed.
+/// Minimum interval between writes. The file is written only after a change.
 const EVERY: Duration = Duration::from_secs(1);
-/// Writing may take this part of the time.
+/// Writing may take at most one part in this many of the elapsed time.
 const SHARE: u32 = 100;
 const NAME: &str = "instances.known";
-/// First in the file, then the md5 of what follows the first line: when it was written, in
-/// milliseconds since 1970, and deltas, each after the milliseconds for which its node had been silent
-/// then, and its length.
+/// The start of the first line, which ends with the MD5 of the rest of the file. The rest is the
+/// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
+/// milliseconds for which its node had been silent, and by its length.
 const HEAD: &str = "quorate instances 1";
 
 impl Instances {
-    /// Writes the file now and then.
+    /// Writes the cache file periodically, until the node stops.
     pub(crate) async fn note(self: Arc<Self>) {
         let mut written = 0;
         loop {
@@ -41,7 +41,7 @@ impl Instances {
         }
     }
 
-    /// Writes the file. False when that failed, or when it was not read yet.
+    /// Writes the cache file. Returns false on failure, or if the file has not been loaded yet.
     pub(crate) async fn save(&self) -> bool {
         if !*self.settled.borrow() {
             return false;
@@ -60,9 +60,9 @@ impl Instances {
         }
     }
 
-    /// Takes in what the file says, as of nodes that are silent since it was written, if that is not
-    /// longer ago than `limit`; without one, as of nodes that are silent from here on. A file that is
-    /// damaged is passed over: the clients will register anew.
+    /// Loads the cache file. With a `limit`, its nodes count as silent since the file was written,
+    /// and an older file is ignored. Without one, they count as silent from now. A corrupt file is
+    /// ignored, because the clients register again.
     pub(super) async fn load(&self, limit: Option<Duration>) {
         let path = self.directory.join(NAME);
         let read = self.host().blocking(move || parts(&std::fs::read(path).ok()?)).await;
@@ -77,7 +77,8 @@ impl Instances {
         let (now, registry) = (Instant::now(), &self.registry);
         let age = limit.map_or(Duration::ZERO, |_| age);
         for (silent, part) in parts {
-            // A machine's clock may be younger than that: then they are kept for longer, not shorter.
+            // The monotonic clock may not reach back that far. The instances are then retained
+            // longer, never shorter.
             let since = now.checked_sub(age + silent).unwrap_or(now);
             registry.remember(part, since);
         }
@@ -105,7 +106,8 @@ fn written(registry: &Registry, now_ms: u64) -> Vec<u8> {
     written
 }
 
-/// When it was written, and what it says: parts of sets, and for how long each had been silent.
+/// Parses the cache file into its write time and its deltas, each with the time for which its node
+/// had been silent.
 fn parts(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     let (head, body) = (text.get(..end)?, text.get(end + 1..)?);

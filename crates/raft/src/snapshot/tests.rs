@@ -1,4 +1,4 @@
-//! Which file is the newest, and what is known of it.
+//! Tests of selecting, verifying and pruning snapshot files.
 
 use std::sync::OnceLock;
 
@@ -17,7 +17,7 @@ fn at(index: u64) -> (State, SnapshotMeta) {
     (store.freeze(), SnapshotMeta { last_log_id: Some(log_id(1, index)), last_membership })
 }
 
-/// A process that begins with these files.
+/// Opens the snapshot directory as a starting node does.
 fn begun(home: &Path) -> SnapshotDir {
     let dir = SnapshotDir::open(home, Arc::new(OnceLock::from(7))).unwrap();
     dir.adopt_newest(None).unwrap();
@@ -35,7 +35,8 @@ fn a_start_reads_the_head_alone_and_the_rest_is_verified_before_the_log_is_purge
     assert!(dir.verify_newest(&host));
     assert_eq!(dir.verified(), Some(log_id(1, 5)));
 
-    // Damaged behind its head: found, and replaced by one of the same position.
+    // Corruption after the header is detected, and a snapshot at the same position replaces the
+    // file.
     let path = dir.current().unwrap().snapshot.path().to_owned();
     let mut bytes = fs::read(&path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;

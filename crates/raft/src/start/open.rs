@@ -1,8 +1,8 @@
-//! What the data directory gives: identity, log, store and snapshots, opened and reconciled.
+//! Opens and reconciles the identity, log, on-disk store and snapshots of a data directory.
 //!
-//! The crash rule: the store on disk is used when it is at or past the newest
-//! snapshot and not past the log; else the state comes from the snapshot and the store is rebuilt.
-//! Raft replays the rest from the log.
+//! Crash recovery uses the on-disk store if it is at or after the newest snapshot and not ahead of
+//! the log. Otherwise, the state comes from the snapshot and the store is rebuilt. Raft replays the
+//! rest from the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,52 +20,52 @@ use crate::release::FEATURE_LEVEL;
 use crate::snapshot::SnapshotDir;
 use crate::types::{LogId, log_id};
 
-/// Why a node did not start.
+/// A failure to start a node.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another process has it.
+    /// Another process holds the data directory's lock.
     #[error("the data directory {0} is in use by another process")]
     Locked(PathBuf),
-    /// Who it is cannot be told.
+    /// The identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A file or socket.
+    /// A file or socket operation failed.
     #[error("cannot {what}")]
     Io {
-        /// What was tried.
+        /// The failed operation.
         what: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The log begins after the newest state that can be read.
+    /// The log was purged past the newest readable state.
     #[error(
         "this node's data is lost: the Raft log starts after index {purged}, and no valid \
          snapshot covers the earlier entries; move {data_dir} aside and start the node with an \
          empty data directory, so that it rejoins with a new ID"
     )]
     StateLost {
-        /// Last entry that the log no longer has.
+        /// The index of the last purged entry.
         purged: u64,
         /// The data directory.
         data_dir: PathBuf,
     },
-    /// A newer release has written what this one cannot apply.
+    /// The data has this feature level, which only a newer release supports.
     #[error(
         "the cluster is at feature level {0}, but this release supports levels up to \
          {FEATURE_LEVEL}: run the release that the other members run"
     )]
     Newer(u32),
-    /// No random number.
+    /// The system's random number generator failed.
     #[error("cannot generate a random number: {0}")]
     Random(io::Error),
-    /// No keys come of the cluster's secret.
+    /// TLS keys cannot be derived from the cluster secret.
     #[error("cannot set up TLS between nodes: {0}")]
     Secret(rustls::Error),
-    /// openraft refused.
+    /// openraft rejected the settings or failed to start.
     #[error("cannot start Raft: {0}")]
     Raft(String),
 }
@@ -74,7 +74,7 @@ pub(super) fn io_error(what: &'static str) -> impl FnOnce(io::Error) -> StartErr
     move |source| StartError::Io { what, source }
 }
 
-/// What the disk gave.
+/// The opened contents of a data directory.
 pub(super) struct Opened {
     pub(super) lock: std::fs::File,
     pub(super) identity: Identity,
@@ -84,17 +84,17 @@ pub(super) struct Opened {
     pub(super) snapshots: Arc<SnapshotDir>,
     pub(super) state: State,
     pub(super) disk: Disk,
-    /// The store on disk is not this state and must be rewritten.
+    /// Whether the on-disk store differs from `state` and must be rewritten.
     pub(super) rebuild: bool,
 }
 
-/// Takes the data directory, before anything in it is read or written.
+/// Locks the data directory. Must precede any access to its contents.
 pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
     std::fs::create_dir_all(data_dir).map_err(io_error("create the data directory"))?;
     let parent = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = std::fs::File::open(parent.unwrap_or(Path::new(".")));
     if let Err(error) = parent.and_then(|parent| parent.sync_all()) {
-        // It may not be ours to read, as above the root of a volume.
+        // The parent may be unreadable, for example above the root of a volume.
         tracing::debug!(%error, "failed to sync the parent of the data directory");
     }
     let file = std::fs::File::options()
@@ -110,7 +110,7 @@ pub(crate) fn lock(data_dir: &Path) -> Result<std::fs::File, StartError> {
     }
 }
 
-/// Opens everything. Blocking.
+/// Opens the data directory and recovers the state. Blocking.
 pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     let lock = lock(&config.data_dir)?;
     let secret =
@@ -121,7 +121,7 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
         cluster.get_or_init(|| id);
     }
     let log_options = LogOptions { segment_bytes: config.segment_bytes, ..LogOptions::default() };
-    // With small segments there is little to be read again.
+    // A cache larger than one segment gains little when segments are small.
     let segment_bytes = usize::try_from(config.segment_bytes).unwrap_or(usize::MAX);
     let cache_bytes = log_options.cache_bytes.min(segment_bytes);
     let log_options = LogOptions { cache_bytes, ..log_options };
@@ -130,15 +130,15 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     let snapshot_dir = config.data_dir.join("snapshot");
     let snapshots = SnapshotDir::open(&snapshot_dir, Arc::clone(&cluster))
         .map_err(io_error("open the snapshot directory"))?;
-    // The log is purged up to a snapshot that is there by name, and a process that was killed may not have
-    // made that durable.
+    // Purging relies on the snapshot's file name, which a killed process may not have made durable.
     for dir in [&snapshot_dir, &config.data_dir] {
         config.host.sync_dir(dir).map_err(io_error("fsync the snapshot directory"))?;
     }
     crate::backup::sweep(&config.data_dir.join("backup"))
         .map_err(io_error("delete leftover backup files"))?;
     let folder = config.data_dir.join("sled");
-    // A copy, perhaps on a disk of its own that is full, broken or away: the node starts without it.
+    // The store is only a copy, possibly on a separate disk that is full, broken or unmounted. The
+    // node can start without it.
     let sled = Disk::settle(&folder).unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to prepare the sled/ directory; using its current layout");
         Disk::place(&folder)
@@ -153,7 +153,7 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     }
     snapshots.adopt_newest(handle.purged()).map_err(io_error("read the newest snapshot"))?;
     let disk = if config.host.is_simulated() {
-        // It has a thread and files of its own, and nothing depends on it.
+        // The store has its own thread and files, and nothing depends on it.
         Disk::absent()
     } else {
         Disk::open(&sled, &options, &state).map_err(io_error("start the on-disk store thread"))?
@@ -171,8 +171,9 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, StartError> {
     })
 }
 
-/// Why a store that applied this does not go with this snapshot and this log, if it does not.
-/// Whole log ids: a shorter log of a later term is ahead of a longer one of an earlier term.
+/// Returns why a store at `applied` is inconsistent with the snapshot and the log, if it is.
+/// Compares complete log IDs, because a shorter log of a later term is ahead of a longer one of an
+/// earlier term.
 fn unfit(
     applied: Option<LogId>,
     snapshot: Option<LogId>,
@@ -194,7 +195,7 @@ fn load_state(
     sled: &Path,
     options: &DiskOptions,
 ) -> Result<(State, bool), StartError> {
-    // What a newer release wrote is not damaged, whatever it looks like: nothing of it is set aside.
+    // Data from a newer release may look corrupt, but must not be set aside.
     let level = snapshots.newest_level().map_err(io_error("list the snapshots"))?;
     if level > FEATURE_LEVEL {
         return Err(StartError::Newer(level));
@@ -203,7 +204,8 @@ fn load_state(
     let last = log.last_log_id().max(log.purged());
     let mut loaded = Disk::load(sled, options);
     if matches!(loaded, Loaded::Unusable { is_lack: true, .. }) {
-        // What is on its way out may fill the disk, and no log waits for its syncs yet.
+        // Discarded files may be filling the disk. Delete them unthrottled, since the log is not
+        // syncing yet.
         for folder in ["", "snapshot", "sled"] {
             if let Err(error) = removal::clear(&config.data_dir.join(folder), &mut || Ok(())) {
                 tracing::warn!(%error, "failed to delete discarded files");
@@ -226,11 +228,11 @@ fn load_state(
     if let Some(why) = why {
         tracing::error!(%why, "rebuilding the on-disk store from the snapshot and the Raft log");
         if sled.exists() {
-            // What is only missing room is of no use to whoever looks for damage.
+            // Keep a corrupt store for diagnosis, but discard one that only ran out of space.
             let moved =
                 if is_damaged { Disk::set_aside(sled).map(drop) } else { removal::discard(sled) };
             if let Err(error) = moved {
-                // It is suspended until it can be rebuilt.
+                // The store stays suspended until it can be rebuilt.
                 tracing::warn!(%error, "failed to move the unusable on-disk store aside");
             }
         }
@@ -292,7 +294,7 @@ mod tests {
         }
     }
 
-    /// A directory that a release with this feature level left.
+    /// Returns a data directory as left by a release with this feature level.
     fn left_by(level: u32) -> tempfile::TempDir {
         let home = tempfile::tempdir().unwrap();
         Identity::open(home.path()).unwrap();
@@ -335,7 +337,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_log_whose_tail_a_snapshot_contradicts_is_mended() {
-        // A snapshot of term 1 was taken over, and the truncation before it lost with the power.
+        // A snapshot of term 1 was installed, and a power loss undid the preceding truncation.
         let home = left_by(FEATURE_LEVEL);
         let raft = home.path().join("raft");
         let (mut log, handle) = LogStore::open(&raft, LogOptions::default()).unwrap();
@@ -352,7 +354,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let room = Room::new(16, 16);
         let node = Node::start(config, listener, room, &mut Registry::default()).await.unwrap();
-        // Raft tells of itself a moment after it was made.
+        // Raft publishes its metrics shortly after it is created.
         let told = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
         let wait = node.inner.raft.wait(Some(Duration::from_secs(10)));
         wait.metrics(told, "figures").await.unwrap();
@@ -363,7 +365,7 @@ mod tests {
 
     #[test]
     fn what_a_newer_release_wrote_is_refused() {
-        // As rows of an unknown kind: what is behind the head cannot be read.
+        // Simulate rows of an unknown type by making the data after the header unreadable.
         let unreadable = |home: &Path| {
             let path = home.join("snapshot").join(file_name(&log_id(1, 1)));
             let mut bytes = std::fs::read(&path).unwrap();

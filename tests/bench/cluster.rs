@@ -11,13 +11,16 @@ use tempfile::TempDir;
 use crate::http::{config_path, data_id};
 use crate::measure::Spent;
 use crate::options::Options;
-use crate::process::{Launch, Server};
+use crate::process::{self, Launch, Server};
 use crate::{control, etcd, http, nodes, rnacos, wait};
 
 /// A key that only the readiness checks write.
 const PROBE_KEY: u64 = 99_999_999;
 /// How long a system may take until all its nodes acknowledge a write.
 const FORMATION: Duration = Duration::from_secs(60);
+
+/// Nacos serves gRPC at its HTTP port plus this offset.
+const NACOS_GRPC_PORT_OFFSET: u16 = 1000;
 
 /// The systems that can be measured.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -28,6 +31,8 @@ pub(crate) enum Kind {
     Etcd,
     /// What `RNACOS_BIN` names.
     Rnacos,
+    /// The running Nacos server at the address given by `--nacos`.
+    Nacos,
     /// The bare hyper server.
     Echo,
     /// Nothing but one `send` for each held poll.
@@ -40,6 +45,7 @@ impl Kind {
             Self::Quorate => "quorate",
             Self::Etcd => "etcd",
             Self::Rnacos => "r-nacos",
+            Self::Nacos => "nacos",
             Self::Echo => "echo",
             Self::Sends => "sends",
         }
@@ -55,7 +61,7 @@ impl Kind {
         match self {
             Self::Quorate => Some("quorate_log_fsyncs_total"),
             Self::Etcd => Some("etcd_disk_wal_fsync_duration_seconds_count"),
-            Self::Rnacos | Self::Echo | Self::Sends => None,
+            Self::Rnacos | Self::Nacos | Self::Echo | Self::Sends => None,
         }
     }
 }
@@ -67,6 +73,8 @@ pub(crate) struct Cluster {
     pub(crate) addresses: Vec<SocketAddr>,
     launches: Vec<Launch>,
     servers: Vec<Server>,
+    /// Process ID of a server that the benchmark did not start.
+    external_pid: Option<u32>,
     /// Removed on drop, after the servers.
     directory: TempDir,
 }
@@ -92,6 +100,7 @@ impl Cluster {
             Kind::Quorate => nodes::launches(count, directory.path())?,
             Kind::Etcd => etcd::launches(count, directory.path())?,
             Kind::Rnacos => rnacos::launches(count, directory.path())?,
+            Kind::Nacos => (vec![options.nacos.context("--nacos is not set")?], Vec::new()),
             Kind::Echo | Kind::Sends => (Vec::new(), vec![bare_launch(kind, directory.path())?]),
         };
         let placed = |launch: Launch| match &options.servers_on {
@@ -99,7 +108,8 @@ impl Cluster {
             None => launch,
         };
         let launches = launches.into_iter().map(placed).collect();
-        Ok(Self { kind, addresses, launches, servers: Vec::new(), directory })
+        let external_pid = options.nacos_pid.filter(|_| kind == Kind::Nacos);
+        Ok(Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory })
     }
 
     /// Starts all nodes and returns at once, but for r-nacos, whose nodes join a running first one,
@@ -142,7 +152,9 @@ impl Cluster {
     pub(crate) fn write(&self, address: SocketAddr, key: u64, content: &str) -> bool {
         match self.kind {
             Kind::Etcd => etcd::put_once(address, &data_id(key), content).is_ok(),
-            Kind::Quorate | Kind::Rnacos => control::publish(address, &data_id(key), content),
+            Kind::Quorate | Kind::Rnacos | Kind::Nacos => {
+                control::publish(address, &data_id(key), content)
+            }
             Kind::Echo | Kind::Sends => true,
         }
     }
@@ -188,6 +200,11 @@ impl Cluster {
 
     /// Where clients of gRPC connect.
     pub(crate) fn grpc_address(&self, index: usize) -> anyhow::Result<SocketAddr> {
+        if self.kind == Kind::Nacos {
+            let http = self.address(index)?;
+            let port = http.port().checked_add(NACOS_GRPC_PORT_OFFSET);
+            return Ok(SocketAddr::new(http.ip(), port.context("the Nacos port is too high")?));
+        }
         let launch = self.launches.get(index).context("no such node")?;
         let flag = launch.arguments.iter().skip_while(|it| *it != "--grpc-listen").nth(1);
         if let Some(address) = flag.and_then(|it| it.to_str()) {
@@ -207,12 +224,21 @@ impl Cluster {
         self.servers.get(index).context("no such node")
     }
 
+    fn pids(&self) -> impl Iterator<Item = u32> {
+        self.servers.iter().map(Server::pid).chain(self.external_pid)
+    }
+
+    /// Returns the CPU time of the first node, or zero if its process ID is unknown.
+    pub(crate) fn first_node_cpu(&self) -> anyhow::Result<Duration> {
+        self.pids().next().map_or(Ok(Duration::ZERO), process::cpu_time)
+    }
+
     /// Counters of all nodes together since they started, and their memory now.
     pub(crate) fn spent(&self) -> anyhow::Result<Spent> {
         let mut total = Spent::default();
-        for server in &self.servers {
-            total.cpu += server.cpu()?;
-            total.rss_bytes += server.rss()?;
+        for pid in self.pids() {
+            total.cpu += process::cpu_time(pid)?;
+            total.rss_bytes += process::resident_bytes(pid)?;
         }
         if let Some(name) = self.kind.fsync_metric() {
             let counts = self.addresses.iter().map(|address| control::metric(*address, name));

@@ -26,7 +26,7 @@ mod client;
 mod lane;
 
 /// Bytes of a value.
-const SIZE: usize = 128;
+pub(crate) const SIZE: usize = 128;
 const CLIENTS: [usize; 3] = [16, 64, 256];
 const KINDS: [Kind; 2] = [Kind::Quorate, Kind::Rnacos];
 const GET_FLOOR: f64 = 1.5;
@@ -125,7 +125,7 @@ impl Client for Calling {
     }
 }
 
-fn measure(
+pub(crate) fn measure(
     cluster: &Cluster,
     work: Work,
     clients: usize,
@@ -291,15 +291,18 @@ fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> 
 }
 
 /// Milliseconds until the last listener has read it, and of CPU, for each publish.
-fn fan_out(cluster: &Cluster, options: &Options) -> anyhow::Result<(Vec<f64>, Vec<f64>)> {
-    let (address, server) = (cluster.address(0)?, cluster.server(0)?);
+pub(crate) fn fan_out(
+    cluster: &Cluster,
+    options: &Options,
+) -> anyhow::Result<(Vec<f64>, Vec<f64>)> {
+    let address = cluster.address(0)?;
     let listeners =
         Listeners::open(cluster.grpc_address(0)?, HEARERS, To::Shared, options.threads)?;
     let (mut times, mut cpus) = (Vec::new(), Vec::new());
     for round in 1..=PUBLISHES * options.rounds as u64 {
         // What the round before left to do is not to be counted here.
         std::thread::sleep(Duration::from_millis(500));
-        let before = server.cpu()?;
+        let before = cluster.first_node_cpu()?;
         let begun = Instant::now();
         ensure!(
             control::publish(address, &To::Shared.key(0), &format!("{NEWS}{round:04}")),
@@ -312,7 +315,7 @@ fn fan_out(cluster: &Cluster, options: &Options) -> anyhow::Result<(Vec<f64>, Ve
         })?;
         let last = (*listeners.told.last.lock()).context("a push")?;
         times.push(micros(last.duration_since(begun)) as f64 / 1000.0);
-        cpus.push((server.cpu()? - before).as_secs_f64() * 1000.0);
+        cpus.push((cluster.first_node_cpu()? - before).as_secs_f64() * 1000.0);
     }
     Ok((times, cpus))
 }

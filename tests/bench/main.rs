@@ -1,13 +1,14 @@
-//! Load against three real nodes, each figure beside a baseline measured in the same run.
+//! Benchmarks. Each result is printed with a baseline that was measured in the same run.
 //!
-//! `cargo bench -p quorate-server --bench bench -- publish|get|rights|poll|grpc|naming|start|all` starts the servers,
-//! loads them by turns and prints medians over the rounds. The baselines are a bare hyper echo
-//! server and a loop of sends (this program, started again as `echo` and `sends`), etcd when it is
-//! installed and r-nacos when `RNACOS_BIN` names its binary. It judges nothing: floors are printed beside
-//! the ratios, and a missed one does not fail the run, for the machine may have been busy.
+//! `cargo bench -p quorate-server --bench bench -- SCENARIO` starts the servers, alternates the
+//! load between them and prints the median of several rounds. The baselines are Nacos (`--nacos`),
+//! etcd (if installed), r-nacos (`RNACOS_BIN`), a bare hyper server and a loop of `send` calls. A
+//! missed target is printed but does not fail the run, because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the tables are what this program is for")]
 
+mod chart;
 mod cluster;
+mod compare;
 mod control;
 mod decision;
 mod echo;
@@ -46,7 +47,7 @@ fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let Some(scenario) = options.scenario_to_run() else {
         println!(
-            "nothing measured: name a scenario (publish, get, rights, poll, grpc, naming, start, snapshot, handover, all)"
+            "nothing measured: name a scenario (compare, publish, get, rights, poll, grpc, naming, start, snapshot, handover, all)"
         );
         return Ok(());
     };
@@ -64,6 +65,9 @@ fn main() -> anyhow::Result<()> {
         options.servers_on = Some(servers);
     }
     report::machine(&options, limit);
+    if scenario == Scenario::Compare {
+        return compare::run(&options);
+    }
     let all = scenario == Scenario::All;
     if all || scenario == Scenario::Publish {
         publish::run(&options)?;

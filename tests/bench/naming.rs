@@ -206,6 +206,14 @@ fn measure(cluster: &Cluster, work: Work, options: &Options) -> anyhow::Result<W
     load::run(&plan, &Services { nodes, keys: options.keys, work, is_echo }, || cluster.spent())
 }
 
+/// Measures one window of instance registrations over gRPC.
+pub(crate) fn measure_grpc_registrations(
+    cluster: &Cluster,
+    options: &Options,
+) -> anyhow::Result<Window> {
+    measure(cluster, Work::RegisterGrpc, options)
+}
+
 /// Registrations at one node, until all subscribers at another have heard.
 fn reach_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "subscribers", "median ms", "p99 ms"]);
@@ -245,8 +253,9 @@ struct Heard {
 }
 
 /// For each registration the milliseconds until the last subscriber had it.
-fn reach(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
-    let (publisher, subscribers) = (cluster.grpc_address(0)?, cluster.grpc_address(1)?);
+pub(crate) fn reach(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
+    let last_node = cluster.addresses.len().saturating_sub(1);
+    let (publisher, subscribers) = (cluster.grpc_address(0)?, cluster.grpc_address(last_node)?);
     let (heard, stop) = (Arc::<Heard>::default(), CancellationToken::new());
     std::thread::scope(|scope| {
         let _ends = stop.clone().drop_guard();

@@ -1,5 +1,6 @@
 //! What is measured, for how long and against whom.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use crate::load::Plan;
 /// One group of figures.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
+    /// One node against Nacos and three nodes against etcd: the figures of docs/benchmarks.md.
+    Compare,
     /// Writes spread over all three nodes.
     Publish,
     /// Reads from one node.
@@ -29,7 +32,7 @@ pub(crate) enum Scenario {
     Snapshot,
     /// The gap in writes when the leader is stopped and when it is killed.
     Handover,
-    /// All of these, one after the other.
+    /// Every scenario except `compare`.
     All,
     /// Serves the echo baseline; the benchmark starts itself like this.
     #[value(hide = true)]
@@ -65,6 +68,16 @@ pub(crate) struct Options {
     /// Systems to measure; absent: each that is found.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) systems: Vec<Kind>,
+    /// HTTP address of a running standalone Nacos without authentication, for `compare`. The
+    /// benchmark writes to it, so use a disposable server.
+    #[arg(long, value_name = "IP:PORT")]
+    pub(crate) nacos: Option<SocketAddr>,
+    /// Process ID of that Nacos, which adds its CPU time and memory to the results.
+    #[arg(long, value_name = "PID", requires = "nacos")]
+    pub(crate) nacos_pid: Option<u32>,
+    /// SVG file to which `compare` writes a chart of its results.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) chart: Option<PathBuf>,
     /// Threads of the load generator.
     #[arg(long, default_value_t = 2)]
     pub(crate) threads: usize,

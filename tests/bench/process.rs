@@ -65,25 +65,18 @@ impl Server {
         Ok(self.child.try_wait()?)
     }
 
-    /// User and system time of all threads so far, in steps of one clock tick.
-    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
-        // The command name may hold spaces: the fields proper begin after its closing bracket.
-        let (_, fields) = stat.rsplit_once(')').context("malformed stat")?;
-        let mut ticks = 0;
-        for field in fields.split_whitespace().skip(11).take(2) {
-            ticks += field.parse::<u64>()?;
-        }
-        let nanos_per_tick = 1_000_000_000 / rustix::param::clock_ticks_per_second().max(1);
-        Ok(Duration::from_nanos(ticks * nanos_per_tick))
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
-    /// Resident memory in bytes.
+    /// Returns the CPU time that the server has used.
+    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
+        cpu_time(self.pid())
+    }
+
+    /// Returns the server's resident memory, in bytes.
     pub(crate) fn rss(&self) -> anyhow::Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|rest| rest.split_whitespace().next()).context("no VmRSS")?;
-        Ok(kib.parse::<u64>()? * 1024)
+        resident_bytes(self.pid())
     }
 
     /// Ends the server without a warning, as a power cut would.
@@ -115,6 +108,27 @@ impl Drop for Server {
             drop(self.child.wait());
         }
     }
+}
+
+/// Returns the user and system time of all threads of a process, in steps of one clock tick.
+pub(crate) fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    // The command name may hold spaces: the fields proper begin after its closing bracket.
+    let (_, fields) = stat.rsplit_once(')').context("malformed stat")?;
+    let mut ticks = 0;
+    for field in fields.split_whitespace().skip(11).take(2) {
+        ticks += field.parse::<u64>()?;
+    }
+    let nanos_per_tick = 1_000_000_000 / rustix::param::clock_ticks_per_second().max(1);
+    Ok(Duration::from_nanos(ticks * nanos_per_tick))
+}
+
+/// Returns the resident memory of a process, in bytes.
+pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = line.and_then(|rest| rest.split_whitespace().next()).context("no VmRSS")?;
+    Ok(kib.parse::<u64>()? * 1024)
 }
 
 /// The processors' two halves, as taskset calls them.

@@ -41,7 +41,7 @@ impl Load {
         let of = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),
             Kind::Rnacos => Some(rnacos),
-            Kind::Quorate | Kind::Echo | Kind::Sends => None,
+            Kind::Quorate | Kind::Nacos | Kind::Echo | Kind::Sends => None,
         };
         match (self.size, self.clients, self.rate) {
             (128, 1, None) => of(0.8, 0.6),

@@ -12,7 +12,7 @@ export PATH="$tools/bin:$PATH"
 mkdir -p "$tools/bin" "$tools/logs"
 
 # shellcheck disable=SC2034 # read by the scripts that source this file
-readonly QUICK_STEPS=(format shellcheck lint type-check tests licenses kubernetes alerts console)
+readonly QUICK_STEPS=(format shellcheck workflows lint type-check tests licenses kubernetes alerts console)
 # Only these steps may report that the machine cannot run them (exit code 77): they need a Git
 # host, a container engine or root. Any other step that cannot run fails.
 readonly OPTIONAL_STEPS=(advisories compose pods)
@@ -109,6 +109,11 @@ step_shellcheck() {
     xargs -0 shellcheck --external-sources --severity=warning
 }
 
+step_workflows() {
+  { conda_tool actionlint || GOBIN=$tools/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7; } &&
+    actionlint .github/workflows/*.yml
+}
+
 step_lint() {
   rust_component clippy clippy &&
     # The fuzz targets are a separate workspace, so no other step notices an outdated lock file.
@@ -125,7 +130,8 @@ step_type_check() {
 # The README's test command. It includes an HTTP client (Python) and a gRPC client (Java).
 # `--show-output` lets the summary list the tests that this machine cannot run.
 step_tests() {
-  debian_tool dig bind9-dnsutils && cargo test --workspace --no-fail-fast -- --show-output
+  debian_tool dig bind9-dnsutils && debian_tool ip iproute2 && debian_tool curl curl &&
+    cargo test --workspace --no-fail-fast -- --show-output
 }
 
 cargo_deny() { { conda_tool cargo-deny || cargo_tool cargo-deny 0.20.2; } && cargo deny "$@"; }

@@ -1,5 +1,5 @@
-//! A Spring Boot application that has its properties from the cluster, by
-//! spring-cloud-starter-alibaba-nacos-config: at its start, after a change, and after a kill.
+//! A Spring Boot application, configured with the README's snippet, registers itself and loads its
+//! configuration: at startup, after a change, and after a node is killed.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,6 +16,15 @@ const SOON: Duration = Duration::from_secs(30);
 
 fn key() -> Key {
     Key { data_id: "app.yaml".to_owned(), group: "DEFAULT_GROUP".to_owned() }
+}
+
+/// Returns the README's `application.properties` with the given server list.
+fn readme_properties(servers: &str) -> String {
+    let (_, rest) = include_str!("../../README.md").split_once("```properties\n").unwrap();
+    let (snippet, _) = rest.split_once("```").unwrap();
+    // Both clients must get an explicit address, or they would contact the default one.
+    assert_eq!(snippet.matches("server-addr=127.0.0.1:8848").count(), 2, "{snippet}");
+    snippet.replace("127.0.0.1:8848", servers)
 }
 
 async fn until_said(app: &Client, wanted: &str) {
@@ -42,9 +51,9 @@ async fn a_spring_boot_application() {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut command = java(&class_path);
     command.arg("app.App").arg("--server.address=127.0.0.1").arg("--server.port=0");
-    command.arg("--spring.config.import=nacos:app.yaml?refreshEnabled=true");
-    command.arg("--spring.cloud.nacos.discovery.enabled=false");
-    command.arg(format!("--spring.cloud.nacos.config.server-addr={}", servers.join(",")));
+    command.arg("--spring.cloud.nacos.discovery.ip=127.0.0.1");
+    let properties = readme_properties(&servers.join(","));
+    std::fs::write(home.path().join("application.properties"), properties).unwrap();
     command.current_dir(home.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.kill_on_drop(true).spawn().expect("Java starts");
     let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
@@ -67,6 +76,12 @@ async fn a_spring_boot_application() {
     let body = async {
         until_said(&app, "hello 3").await;
         println!("spring: properties at the start: ok");
+        let registered = async || {
+            let path = "/nacos/v1/ns/instance/list?serviceName=orders";
+            let list = cluster.client(2).get_path(path).await.ok()?;
+            list.text().contains(&format!("\"port\":{port}")).then_some(())
+        };
+        wait_until("the application to register", SOON, registered).await;
         let content = "greeting: hi\nlimits:\n  most: 4\n";
         cluster.client(0).publish(&key(), content).await.acknowledged();
         until_said(&app, "hi 4").await;

@@ -1,0 +1,59 @@
+# Builds the binary, packages and container image for a version tag, and attaches them to a draft release.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Build the binary
+        run: |
+          rustup toolchain install 1.95 --profile minimal
+          binary=$(RUSTUP_TOOLCHAIN=1.95 deploy/build-binary.sh)
+          echo "QUORATE_BINARY=$binary" >>"$GITHUB_ENV"
+      - name: Check that the tag matches the version
+        run: test "$("$QUORATE_BINARY" --version)" = "quorate ${GITHUB_REF_NAME#v}"
+      - name: Build the packages
+        run: deploy/build-packages.sh dist
+      - name: Build the image
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          QUORATE_IMAGE="quorate:$version" deploy/build-image.sh
+          docker save "quorate:$version" | gzip >"dist/quorate-$version-image-$(uname -m).tar.gz"
+        shell: bash
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.runner }}
+          path: dist
+          if-no-files-found: error
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Create the draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum quorate* >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" quorate* SHA256SUMS --draft --verify-tag \
+            --notes "See CHANGELOG.md for changes and upgrade steps."

@@ -1,0 +1,137 @@
+//! Runs the shell commands of the README and the getting-started pages as written.
+//!
+//! The commands use the default ports, so each page runs in its own network namespace, which has
+//! only a loopback interface. The binary under test stands in for the release build.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use crate::markdown::{Page, all_pages, repository_root};
+
+/// Commands that build or install the product. The `tests` and `image` steps of CI cover them.
+const BUILD_COMMANDS: [&str; 5] = [
+    "cargo test --workspace",
+    "cargo build --release --locked",
+    "sudo install target/release/quorate /usr/local/bin/",
+    "deploy/build-packages.sh",
+    "deploy/build-image.sh",
+];
+
+/// Defines `start_node`, which replaces the running node as a user does in a second terminal.
+const PRELUDE: &str = r#"
+set -euo pipefail
+ip link set lo up
+node=
+stop_node() { [ -z "$node" ] || { kill "$node"; wait "$node"; }; }
+trap stop_node EXIT
+start_node() {
+  stop_node
+  "$@" &
+  node=$!
+  until quorate health >/dev/null 2>&1; do kill -0 "$node"; sleep 0.1; done
+}
+"#;
+
+/// Returns the page's commands as one script.
+fn script(page: &Page) -> String {
+    let mut script = PRELUDE.to_owned();
+    for line in page.shell_lines() {
+        let line = line.replace("cargo run --release --", "quorate");
+        if BUILD_COMMANDS.contains(&line.as_str()) {
+            let is_script = line.starts_with("deploy/");
+            assert!(!is_script || repository_root().join(&line).exists(), "{line} is missing");
+        } else if line.starts_with("quorate serve") {
+            script.push_str(&format!("start_node {line}\n"));
+        } else if line.starts_with("quorate user ") {
+            script.push_str(&format!("echo correct-horse-battery | {line}\n"));
+        } else {
+            script.push_str(&format!("{line}\n"));
+        }
+    }
+    script
+}
+
+/// Runs the page and then `check`, and returns their standard output. Returns `None` if this
+/// machine does not allow network namespaces.
+fn run(page: &str, check: &str) -> Option<String> {
+    let in_namespace = || {
+        let mut command = Command::new("timeout");
+        command.args(["120", "unshare", "--map-root-user", "--net"]);
+        command
+    };
+    let probe = in_namespace().args(["ip", "link", "set", "lo", "up"]).output();
+    if !probe.is_ok_and(|output| output.status.success()) {
+        println!("SKIP the commands of {page}: cannot create a network namespace");
+        return None;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let binaries = directory.path().join("target/release");
+    fs::create_dir_all(&binaries).unwrap();
+    symlink(env!("CARGO_BIN_EXE_quorate"), binaries.join("quorate")).unwrap();
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
+    let mut command = in_namespace();
+    command.args(["bash", "-xc", &(script(&Page::read(page)) + check)]);
+    command.env_clear().env("PATH", path).env("HOME", directory.path());
+    let output = command.current_dir(directory.path()).output().unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
+    Some(stdout)
+}
+
+#[test]
+fn readme_starts_a_node_that_serves_the_console() {
+    let Some(output) = run("README.md", "curl -fsS http://127.0.0.1:8848/console/") else { return };
+    assert!(output.to_lowercase().contains("<!doctype html>"), "{output}");
+}
+
+#[test]
+fn quick_start_publishes_rolls_back_and_registers() {
+    let check = r#"echo "final: $(quorate config get app.yaml)""#;
+    let Some(output) = run("docs/getting-started/quick-start.md", check) else { return };
+    for expected in [
+        "greeting: hello\ngreeting: hello\n",
+        "-greeting: hello\n+greeting: hi\n",
+        "127.0.0.1:8080",
+        "final: greeting: hello\n",
+    ] {
+        assert!(output.contains(expected), "{expected:?} is not in:\n{output}");
+    }
+}
+
+#[test]
+fn install_page_starts_a_node_that_requires_authentication() {
+    let check = "curl -s -w 'read %{http_code}\n' \
+                 'http://127.0.0.1:8848/nacos/v1/cs/configs?dataId=a&group=g'
+                 curl -fsS -d 'username=nacos&password=correct-horse-battery' \
+                 http://127.0.0.1:8848/nacos/v1/auth/login";
+    let Some(output) = run("docs/getting-started/install.md", check) else { return };
+    assert!(output.contains("read 403") && output.contains("accessToken"), "{output}");
+}
+
+#[test]
+fn every_getting_started_page_with_commands_is_tested() {
+    let pages = all_pages().into_iter().filter(|page| {
+        page.path.starts_with("docs/getting-started") && !page.shell_lines().is_empty()
+    });
+    let mut names: Vec<_> = pages.map(|page| page.path.file_name().unwrap().to_owned()).collect();
+    names.sort();
+    assert_eq!(names, ["install.md", "quick-start.md"]);
+}
+
+#[test]
+fn chinese_readme_has_the_same_commands() {
+    assert_eq!(Page::read("README.zh-CN.md").shell_lines(), Page::read("README.md").shell_lines());
+}
+
+/// `tests/interop/spring.rs` runs an application with the properties from the README.
+#[test]
+fn spring_boot_snippet_is_the_same_on_every_page() {
+    let snippet = |path: &str| {
+        let mut blocks = Page::read(path).blocks.into_iter();
+        blocks.find(|block| block.language == "properties").unwrap().text
+    };
+    for page in ["README.zh-CN.md", "docs/clients/spring-cloud-alibaba.md"] {
+        assert_eq!(snippet(page), snippet("README.md"), "{page}");
+    }
+}

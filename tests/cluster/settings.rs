@@ -185,3 +185,23 @@ async fn a_log_is_switched_on_and_off_while_a_node_runs() {
         assert_eq!(lines(), [want, 0], "{level:?}");
     }
 }
+
+#[tokio::test]
+async fn chinese_data_id_is_accepted_only_without_param_check() {
+    // The data ID is 订单.yaml.
+    let query = "dataId=%E8%AE%A2%E5%8D%95.yaml&group=DEFAULT_GROUP";
+    let publish = format!("/nacos/v1/cs/configs?{query}&content=a");
+    let strict = Cluster::alone(&Options::default()).await;
+    assert_eq!(strict.client(0).call("POST", &publish).await.unwrap().status, 400);
+
+    let relaxed = Cluster::alone(&Options::default().switch("--param-check=false")).await;
+    let client = relaxed.client(0);
+    assert_eq!(client.call("POST", &publish).await.unwrap().text(), "true");
+    let read = client.get_path(&format!("/nacos/v1/cs/configs?{query}")).await.unwrap();
+    assert_eq!((read.status, read.text()), (200, "a"));
+    let server = format!("http://{}", client.address());
+    let get = crate::harness::quorate(&["config", "get", "订单.yaml", "--server", &server]).await;
+    assert_eq!(get.done(), "a");
+    let with_slash = "/nacos/v1/cs/configs?dataId=..%2Fa&group=DEFAULT_GROUP&content=a";
+    assert_eq!(client.call("POST", with_slash).await.unwrap().status, 400);
+}

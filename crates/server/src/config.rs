@@ -1,7 +1,7 @@
-//! [`Settings`] (as written) → [`Config`] (as meant), or all mistakes at once.
+//! Node settings: validates the raw [`Settings`] into a [`Config`], or reports every error at once.
 //!
-//! Runs before a socket opens or a directory is made. The only files read here are that of the
-//! settings, the cluster secret and certificates. Nothing reads a setting after this.
+//! Validation runs before the node opens a socket or creates a directory. It reads only the
+//! settings file and the secret and certificate files that the settings name.
 
 mod directory;
 pub(crate) mod endpoint;
@@ -37,149 +37,142 @@ use crate::audit::Bounds;
 use crate::tls::Tls;
 use crate::tls::peers::PeerTls;
 
-/// How this node was asked to run. Ports may be 0 until the listeners are bound.
+/// Validated settings of this node. A port can be 0 until its listener is bound.
 #[derive(Debug)]
 pub(crate) struct Config {
-    /// Where everything this node keeps lives.
     pub(crate) data_dir: PathBuf,
-    /// Where HTTP clients are accepted.
     pub(crate) http_listen: Endpoint,
-    /// Below which path the routes of Nacos are, without a slash at its end.
+    /// Path prefix of the Nacos routes, without a trailing slash.
     pub(crate) context_path: String,
-    /// How long an HTTP connection may be idle.
     pub(crate) http_idle_timeout: Duration,
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
-    /// Where instances are checked; empty: as follows from the rights.
+    /// Networks in which instances are health-checked. If empty, the auth mode decides.
     pub(crate) probe_networks: Vec<IpNet>,
-    /// For the HTTP and the gRPC port.
+    /// TLS for the HTTP and gRPC ports.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Where gRPC clients are accepted.
     pub(crate) grpc_listen: Endpoint,
-    /// Where the other nodes are accepted.
     pub(crate) peer_listen: Endpoint,
-    /// No other node is expected, so that `peer_listen` stayed on this machine by itself.
+    /// True if `peer_listen` defaulted to loopback because no other node is expected.
     pub(crate) is_alone: bool,
-    /// Where services are told over DNS; `None`: nowhere.
+    /// `None` disables DNS.
     pub(crate) dns_listen: Option<Endpoint>,
-    /// Where the other nodes find this one. Port 0 stands for the bound peer port
-    /// ([`Endpoint::or_bound`]); never 0 with [`Config::peers`].
+    /// Address at which the other nodes reach this node. Port 0 stands for the bound peer port
+    /// ([`Endpoint::or_bound`]), and is rejected if [`Config::peers`] is set.
     pub(crate) advertise: Endpoint,
-    /// HTTP address that clients are told; port 0 stands for the bound one.
+    /// HTTP address reported to clients. Port 0 stands for the bound port.
     pub(crate) advertise_http: Endpoint,
-    /// gRPC address that clients are told; port 0 stands for the bound one.
+    /// gRPC address reported to clients. Port 0 stands for the bound port.
     pub(crate) advertise_grpc: Endpoint,
-    /// All members, this one included; empty for a cluster of one.
+    /// Initial members, including this node. Empty for a single-node cluster.
     pub(crate) peers: Vec<Endpoint>,
-    /// Never found a cluster.
+    /// Never bootstrap a new cluster.
     pub(crate) join_only: bool,
-    /// Replace a voter whose disk was lost by the empty node at its address.
+    /// Replace a voter that lost its disk with the empty node at the same address.
     pub(crate) auto_replace: bool,
-    /// After so long a silence of the lost one.
+    /// Time for which that voter must have been unreachable.
     pub(crate) auto_replace_after: Duration,
-    /// How much history is kept.
+    /// Retention of the configuration history.
     pub(crate) history: HistoryBounds,
-    /// How a new cluster begins to judge its clients; `None`: by whether others can reach this node.
+    /// Auth mode of a new cluster. With `None`, the listen addresses decide.
     pub(crate) auth: Option<Mode>,
-    /// Password of the first administrator while there is none.
+    /// Password file for creating the first administrator.
     pub(crate) first_password_file: Option<PathBuf>,
-    /// How long the token of a login counts.
+    /// Lifetime of a login token.
     pub(crate) token_ttl: Duration,
-    /// Tokens that a Nacos cluster has signed with it count, too.
+    /// Signing key of a Nacos cluster whose tokens are also accepted.
     pub(crate) token_key: Option<TokenKey>,
-    /// How much of the audit log is kept.
+    /// Retention of the audit log.
     pub(crate) audit: Bounds,
-    /// Who vouches for issuers of tokens, beside those whom everybody trusts.
+    /// Additional CA certificates for OIDC providers and LDAP, as read at startup.
     pub(crate) issuer_authorities: Vec<CertificateDer<'static>>,
     /// CA certificates and client secrets for OIDC providers.
     pub(crate) issuer_files: Arc<IssuerFiles>,
-    /// How often they are asked about those who have logged in there.
+    /// Interval for revalidating users who logged in with OIDC.
     pub(crate) issuer_ask_every: Duration,
-    /// Where users are looked up who have no password here.
+    /// LDAP server for users without a local account.
     pub(crate) directory: Option<DirectorySettings>,
-    /// What every call between nodes must carry.
+    /// Secret that authenticates every request between nodes.
     pub(crate) cluster_secret: Option<ClusterSecret>,
-    /// Certificates of the nodes.
+    /// Certificates for mTLS between nodes.
     pub(crate) peer_tls: Option<PeerTls>,
-    /// Taken from other nodes and operators, too.
+    /// Second secret that is accepted during a rotation.
     pub(crate) other_cluster_secret: Option<ClusterSecret>,
-    /// Filter of the log, known to parse.
+    /// Log filter, already validated.
     pub(crate) log: String,
-    /// Form of the log.
     pub(crate) log_format: LogFormat,
-    /// Bounds on what clients may ask for.
     pub(crate) limits: LimitSettings,
-    /// Times and sizes of the agreement.
     pub(crate) raft: RaftSettings,
-    /// What the settings are called by whoever wrote them, for messages about them.
+    /// The flag, variable or file key that set each setting, for error messages.
     pub(crate) names: SettingNames,
 }
 
-/// Bounds on what clients may ask for.
+/// Limits and options for client requests.
 #[derive(Debug, Clone)]
 pub(crate) struct LimitSettings {
-    /// Long polls held at once; `None`: as many as the limit of open files leaves.
+    /// With `None`, the open-file limit decides.
     pub(crate) max_held_polls: Option<usize>,
-    /// gRPC connections at one time; `None`: as many as there may be sockets.
+    /// With `None`, the open-file limit decides.
     pub(crate) max_grpc_connections: Option<usize>,
-    /// Of them, of clients at one address; `None`: any number.
+    /// Counted by the address that the client reports. `None` is unlimited.
     pub(crate) max_grpc_connections_per_ip: Option<usize>,
-    /// Requests of one user in a second; `None`: any number.
+    /// Requests per second. `None` is unlimited.
     pub(crate) max_requests_per_user: Option<usize>,
-    /// The same of one address.
+    /// Requests per second. `None` is unlimited.
     pub(crate) max_requests_per_address: Option<usize>,
-    /// Characters of an instance's metadata; `None`: as follows from the dialect.
+    /// Maximum characters of instance metadata. With `None`, the protocol decides.
     pub(crate) max_metadata: Option<usize>,
-    /// Keys that one poll may name.
     pub(crate) max_keys_per_poll: usize,
-    /// Largest request body.
+    /// Maximum size of one request body.
     pub(crate) form_body_max_bytes: usize,
-    /// Request bodies held at once, in all.
+    /// Maximum total size of the request bodies in memory.
     pub(crate) body_in_flight_max_bytes: usize,
-    /// How long a write waits for its majority.
+    /// Time that a write waits for a quorum.
     pub(crate) proposal_deadline: Duration,
-    /// Shortest time that a long poll is held.
+    /// Minimum time for which a long poll is held.
     pub(crate) poll_hold_min: Duration,
-    /// How long changes of a service wait for each other after a push.
+    /// Time after a push during which further changes to the service are batched.
     pub(crate) push_merge_window: Duration,
-    /// The share of a service's instances that a lost node may take with it at once, in percent.
+    /// Percentage of a service's instances above which the loss of a node delays their removal.
     pub(crate) held_back_percent: usize,
-    /// Whether v1's and v2's routes of the console are served.
+    /// Restrict data IDs and groups to ASCII.
+    pub(crate) param_check: bool,
+    /// Serve the v1 and v2 console routes.
     pub(crate) compatibility_console: bool,
-    /// Whether v1's and v2's routes of administrators are served.
+    /// Serve the v1 and v2 admin routes.
     pub(crate) compatibility_admin: bool,
 }
 
-/// Times and sizes of the agreement.
+/// Raft timeouts and log sizes.
 #[derive(Debug, Clone)]
 pub(crate) struct RaftSettings {
-    /// How often a leader is heard.
+    /// Interval between the leader's heartbeats.
     pub(crate) heartbeat: Duration,
-    /// Least election time-out; more than `heartbeat`.
+    /// Minimum election timeout; greater than `heartbeat`.
     pub(crate) election_min: Duration,
-    /// Most election time-out; more than `election_min`.
+    /// Maximum election timeout; greater than `election_min`.
     pub(crate) election_max: Duration,
     /// Log bytes after which the next snapshot is built.
     pub(crate) snapshot_every_bytes: u64,
     /// Time after which the next snapshot is built, if anything was written.
     pub(crate) snapshot_every: Duration,
-    /// Log kept behind the newest snapshot.
+    /// Size of the log that is retained before the latest snapshot.
     pub(crate) log_keep_bytes: u64,
-    /// Size of one file of the log.
+    /// Size of one log segment file.
     pub(crate) segment_bytes: u64,
 }
 
-/// Everything that is wrong with the settings, one line each.
+/// All validation errors of the settings, one line each.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub(crate) struct Mistakes(pub(crate) Vec<String>);
 
 impl Config {
-    /// Judges `settings` as a whole.
+    /// Validates `settings`.
     ///
     /// # Errors
-    /// [`Mistakes`] of all settings and sources together.
+    /// Returns the errors of all settings and sources together.
     pub(crate) fn from_settings(settings: Settings) -> Result<Self, Mistakes> {
         let mut reader = Reader::new(settings);
         let config = Self::read(&mut reader);
@@ -218,7 +211,8 @@ impl Config {
         let advertise = reader.advertise(&peer_listen);
         let advertise_http = reader.client_address("advertise_http", &http_listen, &advertise);
         let advertise_grpc = reader.client_address("advertise_grpc", &grpc_listen, &advertise);
-        // `peers` founds; a node that has an identity may have moved away from it.
+        // `peers` only bootstraps. A node that already has an identity may have another address
+        // now.
         if !data_dir.join("node.json").exists() {
             reader.check_membership(&peers, &advertise, join_only);
         }
@@ -234,8 +228,8 @@ impl Config {
         let auth = reader.value("auth", auth_mode).flatten();
         if auth.is_some_and(|mode| mode != Mode::Off) && peers.len() > 1 && cluster_secret.is_none()
         {
-            let reason = "required, because auth lets rights count and there are several nodes: none would \
-                          take the tokens of another";
+            let reason = "required when authentication is enabled on a cluster of several nodes, because \
+                 the nodes derive their token signing key from it";
             reader.refuse("cluster_secret_file", reason);
         }
         let first_password_file = reader.value("first_password_file", password_file);
@@ -290,7 +284,7 @@ impl Config {
         }
     }
 
-    /// Whether somebody beyond this machine can reach a client listener.
+    /// Returns whether any client listener is bound to a non-loopback address.
     pub(crate) fn clients_beyond_loopback(&self) -> bool {
         let dns = self.dns_listen.as_ref().is_some_and(|dns| !dns.is_loopback());
         !self.http_listen.is_loopback() || !self.grpc_listen.is_loopback() || dns
@@ -333,6 +327,7 @@ impl LimitSettings {
             held_back_percent: reader
                 .value("held_back_percent", |text| quantity::count(text, &(0..=100)))
                 .unwrap_or(50),
+            param_check: reader.value("param_check", quantity::truth).unwrap_or(true),
             compatibility_console: reader
                 .value("compatibility_console", quantity::truth)
                 .unwrap_or(true),
@@ -343,13 +338,13 @@ impl LimitSettings {
         reader.ordered(
             ["form_body_max_bytes", "body_in_flight_max_bytes"],
             limits.form_body_max_bytes <= limits.body_in_flight_max_bytes,
-            "body_in_flight_max_bytes must have room for one body of form_body_max_bytes",
+            "body_in_flight_max_bytes must be at least form_body_max_bytes",
         );
         limits
     }
 }
 
-/// More than can be addressed is as good as all that can.
+/// Converts a size to `usize`, saturating.
 fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
@@ -372,39 +367,39 @@ impl RaftSettings {
         reader.ordered(
             ["raft_heartbeat", "raft_election_min"],
             raft.heartbeat < raft.election_min,
-            "raft_election_min must be more than raft_heartbeat",
+            "raft_election_min must be greater than raft_heartbeat",
         );
         reader.ordered(
             ["raft_election_min", "raft_election_max"],
             raft.election_min < raft.election_max,
-            "raft_election_max must be more than raft_election_min",
+            "raft_election_max must be greater than raft_election_min",
         );
         raft
     }
 }
 
-/// Reads the time-out of `quorate health`.
+/// Parses the timeout of `quorate health`.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid range.
 pub(crate) fn probe_timeout(text: &str) -> Result<Duration, String> {
     quantity::duration(text, &(Duration::from_millis(1)..=Duration::from_hours(1)))
 }
 
-/// Reads a duration of a command.
+/// Parses a duration given to a CLI command.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid range.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     quantity::duration(text, &(Duration::from_secs(1)..=Duration::from_hours(366 * 24)))
 }
 
-/// When a node never founds a cluster.
+/// Value of the `join_only` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum JoinOnly {
     No,
     Yes,
-    /// When its address is not one of the founding ones.
+    /// Join only if this node's address is not listed in `peers`.
     Unlisted,
 }
 
@@ -412,23 +407,23 @@ fn join_only(text: &str) -> Result<JoinOnly, String> {
     if text.trim() == "unlisted" {
         return Ok(JoinOnly::Unlisted);
     }
-    let truth = quantity::truth(text)
-        .map_err(|_| format!("{text:?}: allowed are true, false and unlisted"))?;
+    let truth =
+        quantity::truth(text).map_err(|_| format!("{text:?}: expected true, false or unlisted"))?;
     Ok(if truth { JoinOnly::Yes } else { JoinOnly::No })
 }
 
-/// How clients are judged at first; blank: as follows from the listeners.
+/// Parses the `auth` setting. A blank value selects the default.
 fn auth_mode(text: &str) -> Result<Option<Mode>, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "off" => Ok(Some(Mode::Off)),
         "observe" => Ok(Some(Mode::Observe)),
         "enforce" => Ok(Some(Mode::Enforce)),
-        _ => Err(format!("{text:?}: allowed are enforce, observe and off")),
+        _ => Err(format!("{text:?}: expected enforce, observe or off")),
     }
 }
 
-/// A file that holds a password. It is read when it is needed, and need not be there before.
+/// Checks the path of a password file. The file is read on demand and need not exist yet.
 fn password_file(text: &str) -> Result<PathBuf, String> {
     let path = Path::new(text);
     if path.is_dir() { Err(format!("{text} is not a file")) } else { Ok(path.to_owned()) }
@@ -436,7 +431,7 @@ fn password_file(text: &str) -> Result<PathBuf, String> {
 
 fn data_directory(text: &str) -> Result<PathBuf, String> {
     if text.is_empty() {
-        return Err("\"\": write a DIR".to_owned());
+        return Err("the path is empty".to_owned());
     }
     let path = Path::new(text);
     if path.exists() && !path.is_dir() {
@@ -452,32 +447,34 @@ fn peer_list(text: &str) -> Result<Vec<Endpoint>, String> {
         match Endpoint::parse(part) {
             Err(reason) => wrong.push(reason),
             Ok(peer) if peer.port() == 0 || peer.is_unspecified() => {
-                wrong
-                    .push(format!("{part:?} cannot be dialled: write a HOST and a port from 1 on"));
+                wrong.push(format!(
+                    "{part:?} is not a reachable address: use a specific host and a port \
+                         other than 0"
+                ));
             }
-            Ok(peer) if peers.contains(&peer) => wrong.push(format!("{part:?} stands twice")),
+            Ok(peer) if peers.contains(&peer) => wrong.push(format!("{part:?} is listed twice")),
             Ok(peer) => peers.push(peer),
         }
     }
     if wrong.is_empty() { Ok(peers) } else { Err(wrong.join("; ")) }
 }
 
-/// A path as clients are set to it, with or without its slashes.
+/// Parses a context path, with or without leading and trailing slashes.
 fn context_path(text: &str) -> Result<String, String> {
     let names = text.trim().trim_matches('/');
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.~/".contains(letter);
     if !names.chars().all(is_plain) || names.contains("//") {
         return Err(format!(
-            "{text:?}: allowed are letters, digits, - _ . ~ and /, such as /nacos"
+            "{text:?}: expected a path of letters, digits and - _ . ~ /, such as /nacos"
         ));
     }
     if names.split('/').next() == Some("console") {
-        return Err(format!("{text:?}: the console of this server is there"));
+        return Err(format!("{text:?}: this path is reserved for the web console"));
     }
     Ok(if names.is_empty() { String::new() } else { format!("/{names}") })
 }
 
-/// Where DNS is served, or `none`.
+/// Parses the DNS listen address, or `none`.
 fn dns_place(text: &str) -> Result<Option<Endpoint>, String> {
     if text == "none" { Ok(None) } else { Endpoint::parse(text).map(Some) }
 }

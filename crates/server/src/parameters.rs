@@ -1,19 +1,22 @@
-//! The rules of parameters, in the reference's words and whatever the dialect: the check in front of
-//! the operations (layer A), and what the operations check themselves (layer B).
-//! Each refusal is the text that a dialect puts into its own form.
+//! Request parameter rules, shared by all protocols. Error texts are those of Nacos.
+//!
+//! Like Nacos, Quorate checks in two stages: the generic parameter check ([`Rule`]), and then the
+//! validation of each operation. Each protocol wraps the error text in its own response format.
 
 pub(crate) mod naming;
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
 use quorate_core::kind::gray::TAG_PREFIX;
 
-/// A parameter of layer A: its name in the refusal, its limit in UTF-16 units, what it may hold.
+/// A parameter check: the name in error texts, the limit in UTF-16 units, and the valid characters.
 pub(crate) struct Rule {
     name: &'static str,
     limit: usize,
     allows: fn(char) -> bool,
-    /// What that is, in words.
+    /// Description of the valid characters.
     allowed: &'static str,
 }
 
@@ -27,7 +30,7 @@ pub(crate) const NAMESPACE_NAME: Rule = Rule {
     name: "namespaceShowName",
     limit: 256,
     allows: |c| !matches!(c, '@' | '#' | '$' | '%' | '^' | '&' | '*'),
-    allowed: "all but @ # $ % ^ & *",
+    allowed: "all characters except @ # $ % ^ & *",
 };
 pub(crate) const DATA_ID: Rule =
     Rule { name: "dataId", limit: 256, allows: is_plain, allowed: PLAIN };
@@ -40,14 +43,15 @@ pub(crate) const IP: Rule = Rule {
     allowed: "all characters except whitespace, control characters and Chinese characters",
 };
 
-const PLAIN: &str = "letters, digits, _ - . and :";
+const PLAIN: &str =
+    "letters, digits, _ - . and : (non-ASCII letters require the setting param_check = false)";
 
-/// What may stand where a rule has refused a letter, in words: the reference's text does not say it, and
-/// clients may compare that.
+/// Returns the valid characters for an "illegal characters" error. The Nacos text omits them, and
+/// must stay unchanged because clients may compare it.
 pub(crate) fn allowed(refusal: &str) -> Option<&'static str> {
     let all =
         [&NAMESPACE, &NAMESPACE_NAME, &DATA_ID, &GROUP, &IP, &naming::SERVICE, &naming::CLUSTER];
-    // The reference's words for an id of a new namespace.
+    // Nacos uses this text for the ID of a new namespace.
     let is_of_id =
         refusal.starts_with("namespaceId [") && refusal.ends_with("mismatch the pattern");
     let all = all.into_iter();
@@ -57,20 +61,28 @@ pub(crate) fn allowed(refusal: &str) -> Option<&'static str> {
         .map(|rule| rule.allowed)
 }
 
-/// A refusal that says what may stand there, for whom no text is fixed.
+/// Appends the valid characters to an error, for responses whose text is not fixed by Nacos.
 pub(crate) fn explained(refusal: String) -> String {
     match allowed(&refusal) {
-        Some(allowed) => format!("{refusal} Allowed are {allowed}."),
+        Some(allowed) => format!("{refusal} Valid characters: {allowed}."),
         None => refusal,
     }
 }
 
-const fn is_plain(c: char) -> bool {
-    c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':')
+/// The `param_check` setting. It is global because it never changes after startup.
+static ASCII_NAMES_ONLY: AtomicBool = AtomicBool::new(true);
+
+/// Sets whether data IDs and groups are restricted to ASCII. Call it before handling any request.
+pub(crate) fn set_ascii_names_only(enabled: bool) {
+    ASCII_NAMES_ONLY.store(enabled, Ordering::Relaxed);
+}
+
+fn is_plain(c: char) -> bool {
+    is_key_character(c) && (c.is_ascii() || !ASCII_NAMES_ONLY.load(Ordering::Relaxed))
 }
 
 impl Rule {
-    /// Blank values pass.
+    /// Checks a value. Blank values pass.
     pub(crate) fn check(&self, value: &str) -> Result<(), String> {
         if value.trim().is_empty() {
             return Ok(());
@@ -81,32 +93,32 @@ impl Rule {
                 "Param '{name}' is illegal, the param length should not exceed {limit}."
             ));
         }
-        // Clients keep copies in folders of these names.
+        // Clients use these names as directory names in their local cache.
         let is_folder = matches!(value, "." | "..");
         if !is_folder && value.chars().all(allows) { Ok(()) } else { Err(self.illegal()) }
     }
 
-    /// What is said of a character that may not be there.
+    /// Returns the Nacos error text for an invalid character.
     fn illegal(&self) -> String {
         let name = self.name;
         format!("Param '{name}' is illegal, illegal characters should not appear in the param.")
     }
 }
 
-/// Lengths are counted as the reference's language does: in UTF-16 units, of which a text has at
-/// most one for each byte.
+/// Returns whether the text is longer than `limit` UTF-16 units, which is how Java counts. A string
+/// has at most one unit per byte, so short strings need no scan.
 pub(crate) fn is_longer(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().nth(limit).is_some()
 }
 
-/// Layer A of the parts of one key.
+/// Runs the parameter check on the parts of a key.
 pub(crate) fn parts(tenant: &str, data_id: &str, group: &str) -> Result<(), String> {
     NAMESPACE.check(tenant)?;
     DATA_ID.check(data_id)?;
     GROUP.check(group)
 }
 
-/// Layer B: the three parts of a key, the namespace first.
+/// Validates the parts of a key, starting with the namespace.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
     GroupKey::parse(tenant, group, data_id.trim()).map_err(|why| match why.part() {
         KeyPart::Namespace if tenant.trim().chars().all(is_key_character) => {
@@ -118,13 +130,13 @@ pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, 
     })
 }
 
-/// Both layers: the key of a configuration that is named within a request.
+/// Runs both stages for a key that appears in a request body.
 pub(crate) fn named(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, String> {
     parts(tenant, data_id, group).map_err(explained)?;
     key(tenant, data_id, group)
 }
 
-/// Layer B: a content is there and not too large.
+/// Validates that the content is neither blank nor too large.
 pub(crate) fn content(content: &str) -> Result<(), String> {
     if content.trim().is_empty() {
         return Err(format!("content is blank : {content}"));
@@ -135,12 +147,12 @@ pub(crate) fn content(content: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Layer B: the name of a release, by which it is ended. It has the tag in it.
+/// Validates the name of a gray release, which contains its tag.
 pub(crate) fn release(name: &str) -> Result<(), String> {
     tag(name.trim_start().strip_prefix(TAG_PREFIX).unwrap_or(name))
 }
 
-/// Layer B: the tag of a release that is not blank.
+/// Validates the tag of a gray release.
 pub(crate) fn tag(tag: &str) -> Result<(), String> {
     const LIMIT: usize = 16;
     if !tag.trim().chars().all(is_key_character) {

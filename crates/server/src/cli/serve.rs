@@ -4,32 +4,60 @@ use clap::{Arg, ArgAction, Command};
 
 use crate::config::settings::{SETTINGS, Setting};
 
+/// Settings that `-h` shows. `--help` shows all settings.
+const COMMON_SETTINGS: [&str; 11] = [
+    "data_dir",
+    "http_listen",
+    "listen_all",
+    "peers",
+    "advertise",
+    "cluster_secret_file",
+    "tls_certificate_file",
+    "tls_key_file",
+    "auth",
+    "first_password_file",
+    "log",
+];
+/// clap indents long help by 10 columns, so the lines fit in 100.
+const HELP_WIDTH: usize = 88;
+
 pub(super) fn command() -> Command {
     let config = Arg::new("config")
         .long("config")
         .value_name("FILE")
-        .help("TOML file of settings, under their keys [env: QUORATE_CONFIG] [default: none]");
+        .help("Settings file (TOML) [env: QUORATE_CONFIG]");
     Command::new("serve")
-        .about("Runs a node")
-        .after_help(
-            "Each setting is a flag, an environment variable and a key of the file (its flag \
-             with _ for -); a flag wins over the environment, the environment over the file.\n\
-             SIZE: a number of bytes, or with B, KiB, MiB, GiB. DURATION: a number with ms, s, \
-             m, h.",
+        .about("Run a Quorate node")
+        .after_help("Run `quorate serve --help` to list all settings and their defaults.")
+        .after_long_help(
+            "Each setting is a flag (--data-dir), an environment variable (QUORATE_DATA_DIR) and a \
+             key in the\nsettings file (data_dir), in that order of precedence.\n\n\
+             SIZE is a number of bytes, optionally with the unit KiB, MiB or GiB.\n\
+             DURATION is a number with the unit ms, s, m, h or d.\n\
+             Port 0 selects a free port, which the node writes to DATA_DIR/ports.json.",
         )
         .arg(config)
         .args(SETTINGS.iter().map(flag))
 }
 
 fn flag(setting: &Setting) -> Arg {
-    let Setting { key, flag, env, value, default, help } = setting;
+    let Setting { section, key, flag, env, value, default, nacos, help: _ } = setting;
+    let mut lines = setting.help_lines(HELP_WIDTH);
+    lines.push(format!("[env: {env}] [default: {default}]"));
+    if !nacos.is_empty() {
+        lines.push(format!("[Nacos: {nacos}]"));
+    }
     let argument = Arg::new(*key)
         .long(*flag)
         .aliases(setting.former_flag())
         .allow_hyphen_values(false)
-        .help(format!("{help} [env: {env}] [default: {default}]"));
+        .help_heading(section.heading())
+        .hide_short_help(!COMMON_SETTINGS.contains(key))
+        .help(setting.summary())
+        .long_help(lines.join("\n"));
     if value.is_empty() {
-        // `--switch` alone means true; a value needs `=`, so that it swallows no other word.
+        // A boolean flag alone means true. Its value requires `=`, so that the flag never consumes
+        // the next argument.
         return argument
             .value_name("BOOL")
             .num_args(0..=1)
@@ -51,5 +79,13 @@ mod tests {
             assert!(help.contains(&format!("[env: {}]", setting.env)), "{}", setting.key);
             assert!(help.contains(&format!("[default: {}]", setting.default)), "{}", setting.key);
         }
+    }
+
+    #[test]
+    fn short_help_shows_only_common_settings_under_headings() {
+        let help = command().render_help().to_string();
+        let shown = help.lines().filter(|line| line.trim_start().starts_with("--"));
+        assert_eq!(shown.count(), COMMON_SETTINGS.len() + 1, "{help}");
+        assert!(help.contains("\nCluster:\n") && help.lines().count() <= 40, "{help}");
     }
 }

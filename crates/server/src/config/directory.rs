@@ -47,16 +47,16 @@ impl Reader {
             return None;
         }
         if bind.is_some() != password.is_some() {
-            self.refuse("ldap_bind", "needs ldap_password_file, and that needs it");
+            self.refuse("ldap_bind", "ldap_bind and ldap_password_file must be set together");
         }
         let Some((url, is_here)) = url else {
             if base.is_some() || others.iter().any(|key| self.names.has(key)) {
-                self.refuse(URL, "required, because other settings of the directory are there");
+                self.refuse(URL, "required when other LDAP settings are set");
             }
             return None;
         };
         let Some(base) = base else {
-            self.refuse("ldap_base", "required, because ldap_url is there");
+            self.refuse("ldap_base", "required when ldap_url is set");
             return None;
         };
         match trust(authorities) {
@@ -87,7 +87,7 @@ impl Reader {
     }
 }
 
-/// The URL, and whether it is on this machine.
+/// Validates an LDAP URL. Returns the URL and whether its host is loopback.
 fn place(text: &str) -> Result<(String, bool), String> {
     let refused = || format!("{text:?}: use ldaps://HOST[:PORT], or ldap:// for StartTLS");
     let uri: Uri = text.trim().parse().map_err(|_| refused())?;
@@ -101,10 +101,9 @@ fn place(text: &str) -> Result<(String, bool), String> {
     Ok((text.trim().to_owned(), is_here))
 }
 
-/// The name of an entry, which has an attribute at least.
+/// Checks that a value looks like a distinguished name.
 fn entry(text: &str) -> Result<String, String> {
-    let refused =
-        || format!("{text:?}: write the whole name of an entry, such as dc=example,dc=org");
+    let refused = || format!("{text:?}: expected a distinguished name, such as dc=example,dc=org");
     let is_name = text.split_once('=').is_some_and(|(attribute, _)| !attribute.trim().is_empty());
     if is_name { Ok(text.trim().to_owned()) } else { Err(refused()) }
 }
@@ -113,7 +112,11 @@ fn filter(text: &str) -> Result<String, String> {
     // The login name must be compared with whole values, never with substrings.
     let is_whole = text.matches("{}").count() == text.matches("={})").count();
     let is_one = text.starts_with('(') && text.contains("={})") && is_whole;
-    if is_one { Ok(text.to_owned()) } else { Err(format!("{text:?}: write it as (uid={{}})")) }
+    if is_one {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("{text:?}: expected an LDAP filter such as (uid={{}})"))
+    }
 }
 
 /// Returns the attributes that a filter compares with the login name.

@@ -1,12 +1,12 @@
-//! A host and a port as settings write them: `HOST:PORT` with IPv4, `[IPv6]` or a name.
+//! `HOST:PORT` values in settings. The host is an IPv4 address, an `[IPv6]` address or a name.
 //!
-//! Nothing is resolved here: a name stays a name until somebody binds or dials it.
+//! Names are not resolved here, only when a socket is bound or connected.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Host and port. Hosts are kept in one spelling (lower case, addresses in their shortest form),
-/// so that equality means "the same place as far as the text tells".
+/// A host and a port. The host is normalized (lower case, shortest address form), so that different
+/// spellings compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Endpoint {
     host: String,
@@ -14,43 +14,43 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The place that a loopback default names.
+    /// Returns `127.0.0.1:port`.
     pub(crate) fn loopback(port: u16) -> Self {
         Self { host: Ipv4Addr::LOCALHOST.to_string(), port }
     }
 
-    /// All IPv4 addresses of this machine.
+    /// Returns `0.0.0.0:port`.
     pub(crate) fn everywhere(port: u16) -> Self {
         Self { host: Ipv4Addr::UNSPECIFIED.to_string(), port }
     }
 
-    /// Reads `HOST:PORT`; port 0 is allowed and means "whichever is free".
+    /// Parses `HOST:PORT`. Port 0 selects any free port.
     ///
     /// # Errors
-    /// A text that says what is wrong.
+    /// Returns a message that describes the invalid part.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         match Self::parse_optional_port(text)? {
             (host, Some(port)) => Ok(Self { host, port }),
             (_, None) => Err(format!(
-                "{text:?} has no port: write HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 or \
+                "{text:?} has no port; expected HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 or \
                  node-1:8848"
             )),
         }
     }
 
-    /// Reads `HOST[:PORT]` of a place that others dial: no port 0, no unspecified address.
-    /// Without a port it takes `default_port`.
+    /// Parses an advertised `HOST[:PORT]`, which cannot have port 0 or a wildcard address. The port
+    /// defaults to `default_port`.
     ///
     /// # Errors
-    /// A text that says what is wrong.
+    /// Returns a message that describes the invalid part.
     pub(crate) fn parse_dialled(text: &str, default_port: u16) -> Result<Self, String> {
         let (host, port) = Self::parse_optional_port(text)?;
         if port == Some(0) {
-            return Err(format!("{text:?}: others cannot dial port 0, write 1 to 65535"));
+            return Err(format!("{text:?}: port 0 cannot be advertised; expected 1 to 65535"));
         }
         let endpoint = Self { host, port: port.unwrap_or(default_port) };
         if endpoint.is_unspecified() {
-            return Err(format!("{text:?}: others cannot dial an unspecified address"));
+            return Err(format!("{text:?}: a wildcard address cannot be advertised"));
         }
         Ok(endpoint)
     }
@@ -58,26 +58,31 @@ impl Endpoint {
     fn parse_optional_port(text: &str) -> Result<(String, Option<u16>), String> {
         let trimmed = text.trim();
         if let Some((_, rest)) = trimmed.split_once("://") {
-            return Err(format!("{text:?} is a URL: write {}", rest.trim_end_matches('/')));
+            return Err(format!("{text:?} is a URL; use {}", rest.trim_end_matches('/')));
         }
         if trimmed.bytes().all(|byte| byte.is_ascii_digit()) && !trimmed.is_empty() {
             return Err(format!(
-                "{text:?} has no host: write HOST:PORT, such as 127.0.0.1:{trimmed}"
+                "{text:?} has no host; expected HOST:PORT, such as 127.0.0.1:{trimmed}"
             ));
         }
         let (host, port) = if let Some(rest) = trimmed.strip_prefix('[') {
             let (inside, after) =
-                rest.split_once(']').ok_or_else(|| format!("{text:?} lacks the closing ]"))?;
-            let address: Ipv6Addr =
-                inside.parse().map_err(|_| format!("{text:?} has no IPv6 address in [ ]"))?;
+                rest.split_once(']').ok_or_else(|| format!("{text:?} is missing the closing ]"))?;
+            let address: Ipv6Addr = inside
+                .parse()
+                .map_err(|_| format!("{text:?} has an invalid IPv6 address in the brackets"))?;
             match after.strip_prefix(':') {
                 Some(port) => (address.to_string(), Some(port)),
                 None if after.is_empty() => (address.to_string(), None),
-                None => return Err(format!("{text:?} has {after:?} after ]: write [IPv6]:PORT")),
+                None => {
+                    return Err(format!("{text:?} has {after:?} after ]; expected [IPv6]:PORT"));
+                }
             }
         } else {
             if trimmed.parse::<Ipv6Addr>().is_ok() || trimmed.matches(':').count() > 1 {
-                return Err(format!("{text:?}: write IPv6 in brackets, such as [::1]:8848"));
+                return Err(format!(
+                    "{text:?}: put an IPv6 address in brackets, such as [::1]:8848"
+                ));
             }
             match trimmed.split_once(':') {
                 Some((host, port)) => (host_name(text, host)?, Some(port)),
@@ -90,23 +95,23 @@ impl Endpoint {
         }
     }
 
-    /// The port; 0 until it is bound.
+    /// Returns the port, which is 0 if the listener may take any free port.
     pub(crate) const fn port(&self) -> u16 {
         self.port
     }
 
-    /// The same host at another port.
+    /// Returns the same host with another port.
     pub(crate) fn at_port(&self, port: u16) -> Self {
         Self { host: self.host.clone(), port }
     }
 
-    /// With `bound` in place of port 0: what an address meant once its listener is bound.
+    /// Replaces port 0 with the port that the listener was bound to.
     pub(crate) fn or_bound(&self, bound: u16) -> Self {
         if self.port == 0 { self.at_port(bound) } else { self.clone() }
     }
 
-    /// Only this machine can reach it. A name other than `localhost` counts as reachable by
-    /// others: what it resolves to may change.
+    /// Returns whether the host is loopback. No name other than `localhost` qualifies, because its
+    /// DNS record can change.
     pub(crate) fn is_loopback(&self) -> bool {
         match self.address() {
             Some(address) => address.is_loopback(),
@@ -114,12 +119,13 @@ impl Endpoint {
         }
     }
 
-    /// `0.0.0.0` or `[::]`: fine to listen on, nothing to dial.
+    /// Returns whether the host is a wildcard address (`0.0.0.0` or `[::]`).
     pub(crate) fn is_unspecified(&self) -> bool {
         self.address().is_some_and(|address| address.is_unspecified())
     }
 
-    /// Both cannot be bound at once: equal ports (0 aside) and hosts that overlap.
+    /// Returns whether the endpoints cannot both be bound: their hosts overlap and their nonzero
+    /// ports are equal.
     pub(crate) fn collides_with(&self, other: &Self) -> bool {
         self.port != 0
             && self.port == other.port
@@ -142,16 +148,16 @@ impl fmt::Display for Endpoint {
 }
 
 fn port_number(text: &str, port: &str) -> Result<u16, String> {
-    // `u16::from_str` takes a leading `+`, which no other tool would read as a port.
+    // `u16::from_str` accepts a leading `+`, which other tools reject in a port.
     port.parse()
         .ok()
         .filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()))
-        .ok_or_else(|| format!("{text:?} has port {port:?}: allowed are 0 to 65535"))
+        .ok_or_else(|| format!("{text:?} has the invalid port {port:?}; expected 0 to 65535"))
 }
 
 fn host_name(text: &str, host: &str) -> Result<String, String> {
     if host.is_empty() {
-        return Err(format!("{text:?} has no host: write HOST:PORT"));
+        return Err(format!("{text:?} has no host; expected HOST:PORT"));
     }
     if let Ok(address) = host.parse::<Ipv4Addr>() {
         return Ok(address.to_string());
@@ -163,7 +169,7 @@ fn host_name(text: &str, host: &str) -> Result<String, String> {
     let name = host.strip_suffix('.').unwrap_or(host);
     let numeric = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if name.len() > 253 || numeric || !name.split('.').all(label_fits) {
-        return Err(format!("{text:?}: {host:?} is neither an address nor a host name"));
+        return Err(format!("{text:?}: {host:?} is not a valid IP address or host name"));
     }
     Ok(name.to_ascii_lowercase())
 }
@@ -189,26 +195,29 @@ mod tests {
 
     #[test]
     fn refuses_what_is_no_address() {
-        check("", Err("\"\" has no host: write HOST:PORT"));
-        check(":8848", Err("\":8848\" has no host: write HOST:PORT"));
+        check("", Err("\"\" has no host; expected HOST:PORT"));
+        check(":8848", Err("\":8848\" has no host; expected HOST:PORT"));
         check(
             "localhost",
-            Err("\"localhost\" has no port: write HOST:PORT, such as 127.0.0.1:8848, \
+            Err("\"localhost\" has no port; expected HOST:PORT, such as 127.0.0.1:8848, \
                  [::1]:8848 or node-1:8848"),
         );
-        check("a:65536", Err("\"a:65536\" has port \"65536\": allowed are 0 to 65535"));
-        check("a:+1", Err("\"a:+1\" has port \"+1\": allowed are 0 to 65535"));
-        check("a:", Err("\"a:\" has port \"\": allowed are 0 to 65535"));
-        check("::1:7848", Err("\"::1:7848\": write IPv6 in brackets, such as [::1]:8848"));
-        check("[::1:7848", Err("\"[::1:7848\" lacks the closing ]"));
-        check("[::1]7848", Err("\"[::1]7848\" has \"7848\" after ]: write [IPv6]:PORT"));
-        check("[a]:7848", Err("\"[a]:7848\" has no IPv6 address in [ ]"));
+        check("a:65536", Err("\"a:65536\" has the invalid port \"65536\"; expected 0 to 65535"));
+        check("a:+1", Err("\"a:+1\" has the invalid port \"+1\"; expected 0 to 65535"));
+        check("a:", Err("\"a:\" has the invalid port \"\"; expected 0 to 65535"));
+        check("::1:7848", Err("\"::1:7848\": put an IPv6 address in brackets, such as [::1]:8848"));
+        check("[::1:7848", Err("\"[::1:7848\" is missing the closing ]"));
+        check("[::1]7848", Err("\"[::1]7848\" has \"7848\" after ]; expected [IPv6]:PORT"));
+        check("[a]:7848", Err("\"[a]:7848\" has an invalid IPv6 address in the brackets"));
         check(
             "256.0.0.1:1",
-            Err("\"256.0.0.1:1\": \"256.0.0.1\" is neither an address nor a host name"),
+            Err("\"256.0.0.1:1\": \"256.0.0.1\" is not a valid IP address or host name"),
         );
-        check("http//a:1", Err("\"http//a:1\": \"http//a\" is neither an address nor a host name"));
-        check("a..b:1", Err("\"a..b:1\": \"a..b\" is neither an address nor a host name"));
+        check(
+            "http//a:1",
+            Err("\"http//a:1\": \"http//a\" is not a valid IP address or host name"),
+        );
+        check("a..b:1", Err("\"a..b:1\": \"a..b\" is not a valid IP address or host name"));
     }
 
     #[test]
@@ -218,7 +227,7 @@ mod tests {
         assert_eq!(dialled("[fe80::1]").as_deref(), Ok("[fe80::1]:7848"));
         assert_eq!(dialled("node-1:1").as_deref(), Ok("node-1:1"));
         assert!(dialled("node-1:0").unwrap_err().contains("port 0"));
-        assert!(dialled("[::]:7848").unwrap_err().contains("unspecified"));
+        assert!(dialled("[::]:7848").unwrap_err().contains("wildcard"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! The file of settings, as people save it → its keys and values, or what to change in which line.
+//! Decodes and parses the TOML settings file, and suggests a correction for each invalid line.
 //!
-//! Not here: which keys there are and what they may hold.
+//! Keys and values are validated elsewhere.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,29 +8,29 @@ use std::path::Path;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-/// What a file gave.
+/// Result of parsing a settings file.
 #[derive(Debug, Default)]
 pub(super) struct FileSettings {
-    /// Keys and values of all lines that can be read.
+    /// Keys and values of the valid lines.
     pub(super) table: Table,
-    /// What is wrong with the others, a line each.
+    /// One error for each invalid line.
     pub(super) mistakes: Vec<String>,
-    /// What may stand in them.
+    /// Keys that the invalid lines may contain.
     pub(super) unread: Unread,
 }
 
-/// The keys that a file may hold without anybody being able to read them.
+/// Keys that may be set in parts of the file that could not be parsed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Unread {
-    /// These; none in a good file.
+    /// Only these keys. The list is empty for a valid file.
     Keys(Vec<String>),
-    /// Any.
+    /// Any key, because the whole file is unreadable.
     #[default]
     All,
 }
 
 impl Unread {
-    /// Whether the file may hold this key.
+    /// Returns whether an unparsed part of the file may set this key.
     pub(super) fn may_hold(&self, key: &str) -> bool {
         match self {
             Self::Keys(keys) => keys.iter().any(|known| known == key),
@@ -39,40 +39,40 @@ impl Unread {
     }
 }
 
-/// Reads a file. Mistakes call it by its path.
+/// Reads and parses a settings file. Errors include its path.
 pub(super) fn read(path: &Path) -> FileSettings {
     let shown = path.display();
     let refused = |mistake| FileSettings { mistakes: vec![mistake], ..FileSettings::default() };
     let bytes = match std::fs::read(path) {
         Ok(bytes) => bytes,
-        Err(error) => return refused(format!("--config: {shown} is not readable: {error}")),
+        Err(error) => return refused(format!("--config: cannot read {shown}: {error}")),
     };
     text(path, bytes).map_or_else(refused, |text| parsed(&text, &shown.to_string()))
 }
 
-/// The password in a file, without what editors add.
+/// Reads a password file, without its byte order mark and trailing line breaks.
 ///
 /// # Errors
-/// What is wrong with the file, and its path.
+/// Returns a message with the path if the file cannot be read or decoded.
 pub(crate) fn password(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let text = text(path, bytes)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// The text of a file with these bytes.
+/// Decodes the contents of a text file.
 ///
 /// # Errors
-/// It is none; says what to do.
+/// Returns a message with the path if the encoding is not supported.
 pub(crate) fn text(path: &Path, bytes: Vec<u8>) -> Result<String, String> {
     decoded(bytes)
         .map_err(|place| format!("{}{place} is not UTF-8: save it as UTF-8", path.display()))
 }
 
-/// A file's text. A byte order mark tells UTF-16 apart, which some editors write.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which some Windows editors write.
 ///
 /// # Errors
-/// Where it is no text, as a part of the sentence "FILE … is not UTF-8".
+/// Returns the location of the invalid bytes as ", line N,", or an empty string if it is unknown.
 pub(crate) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
@@ -89,14 +89,14 @@ pub(crate) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
         let before = error.as_bytes().iter().take(valid);
         format!(", line {},", 1 + before.filter(|byte| **byte == b'\n').count())
     })?;
-    // UTF-16 without a mark reads as letters with zeros between them.
+    // UTF-16 without a byte order mark is valid UTF-8, but contains NUL characters.
     if text.contains('\0') {
         return Err(String::new());
     }
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 
-/// All wrong lines are told, and the others are read without them.
+/// Reports every invalid line, and parses the remaining lines.
 fn parsed(text: &str, shown: &str) -> FileSettings {
     let (_, errors) = DeTable::parse_recoverable(text);
     let mut wrong = BTreeMap::new();
@@ -123,13 +123,13 @@ fn parsed(text: &str, shown: &str) -> FileSettings {
     }
 }
 
-/// The key in front of `=`, or of `:` as other formats have it.
+/// Returns the key before `=`, or before `:` for a line in YAML style.
 fn key_of(line: &str) -> Option<String> {
     let (key, _) = line.split_once(['=', ':'])?;
     Some(key.trim().to_owned())
 }
 
-/// What to write in place of a line that is not TOML, if it can be told what was meant.
+/// Returns a corrected version of an invalid line, if the intent is clear.
 fn advice(line: &str) -> Option<String> {
     const QUOTES: &[char] = &['"', '\'', '“', '”', '„', '‟', '«', '»', '‘', '’', '`'];
     let key = key_of(line).filter(|key| !key.is_empty())?;
@@ -141,21 +141,21 @@ fn advice(line: &str) -> Option<String> {
     let (what, meant) = if value.is_empty() {
         return None;
     } else if lower == "true" || lower == "false" {
-        ("write", lower)
+        ("use", lower)
     } else if let Some(items) = list {
         let items: Vec<Value> = items.split(',').map(bare).collect();
-        ("put each text in quotes", Value::Array(items).to_string())
+        ("put each item in quotes", Value::Array(items).to_string())
     } else if value.parse::<Value>().is_ok() {
-        // Copied from a page: it looks right.
+        // Text copied from a web page can contain no-break spaces, which look correct.
         let is_odd = |letter: char| letter.is_whitespace() && !letter.is_ascii();
-        (if line.contains(is_odd) { "write ordinary spaces" } else { "write" }, value.to_owned())
+        (if line.contains(is_odd) { "use ordinary spaces" } else { "use" }, value.to_owned())
     } else if value.starts_with(QUOTES) {
-        ("write straight quotes", bare(value).to_string())
+        ("use straight quotes", bare(value).to_string())
     } else {
-        ("put it in quotes", bare(value).to_string())
+        ("put the value in quotes", bare(value).to_string())
     };
     let meant = format!("{key} = {meant}");
-    // What is wrong with the line may be something else.
+    // Suggest the line only if it differs and parses, because the error may have another cause.
     (meant != line.trim() && meant.parse::<Table>().is_ok()).then(|| format!("{what}: {meant}"))
 }
 
@@ -223,27 +223,33 @@ mod tests {
 
     #[test]
     fn a_line_that_is_no_toml_is_told_as_it_should_be() {
-        advised("log = info", "put it in quotes: log = \"info\"");
+        advised("log = info", "put the value in quotes: log = \"info\"");
         advised(
             "  log=info,openraft=error # all",
-            "put it in quotes: log = \"info,openraft=error\"",
+            "put the value in quotes: log = \"info,openraft=error\"",
         );
-        advised("http_listen = 0.0.0.0:8848", "put it in quotes: http_listen = \"0.0.0.0:8848\"");
-        advised("http_listen = [::]:8848", "put it in quotes: http_listen = \"[::]:8848\"");
-        advised("data_dir = /var/lib/quorate", "put it in quotes: data_dir = \"/var/lib/quorate\"");
-        advised("election_min = 400ms", "put it in quotes: election_min = \"400ms\"");
-        advised("segment_bytes = 64MiB", "put it in quotes: segment_bytes = \"64MiB\"");
-        advised("peers = a:7848,b:7848", "put it in quotes: peers = \"a:7848,b:7848\"");
+        advised(
+            "http_listen = 0.0.0.0:8848",
+            "put the value in quotes: http_listen = \"0.0.0.0:8848\"",
+        );
+        advised("http_listen = [::]:8848", "put the value in quotes: http_listen = \"[::]:8848\"");
+        advised(
+            "data_dir = /var/lib/quorate",
+            "put the value in quotes: data_dir = \"/var/lib/quorate\"",
+        );
+        advised("election_min = 400ms", "put the value in quotes: election_min = \"400ms\"");
+        advised("segment_bytes = 64MiB", "put the value in quotes: segment_bytes = \"64MiB\"");
+        advised("peers = a:7848,b:7848", "put the value in quotes: peers = \"a:7848,b:7848\"");
         advised(
             "peers = [a:7848, 'b:7848']",
-            "put each text in quotes: peers = [\"a:7848\", \"b:7848\"]",
+            "put each item in quotes: peers = [\"a:7848\", \"b:7848\"]",
         );
-        advised("log = “info”", "write straight quotes: log = \"info\"");
-        advised("log = \"info", "write straight quotes: log = \"info\"");
-        advised("log: info", "put it in quotes: log = \"info\"");
-        advised("max_held_polls: 7", "write: max_held_polls = 7");
-        advised("log\u{a0}= \"info\"", "write ordinary spaces: log = \"info\"");
-        advised("join_only = True", "write: join_only = true");
+        advised("log = “info”", "use straight quotes: log = \"info\"");
+        advised("log = \"info", "use straight quotes: log = \"info\"");
+        advised("log: info", "put the value in quotes: log = \"info\"");
+        advised("max_held_polls: 7", "use: max_held_polls = 7");
+        advised("log\u{a0}= \"info\"", "use ordinary spaces: log = \"info\"");
+        advised("join_only = True", "use: join_only = true");
         advised("log =", "log =: string values must be quoted, expected literal string");
         advised("log", "log: key with no value, expected `=`");
     }
@@ -254,8 +260,8 @@ mod tests {
         assert_eq!(
             written.mistakes,
             [
-                "FILE, line 1: put it in quotes: log = \"info\"",
-                "FILE, line 3: put it in quotes: data_dir = \"/data\"",
+                "FILE, line 1: put the value in quotes: log = \"info\"",
+                "FILE, line 3: put the value in quotes: data_dir = \"/data\"",
             ]
         );
         assert_eq!(written.table.len(), 1);

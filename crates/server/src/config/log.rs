@@ -1,18 +1,18 @@
-//! What is logged, and how.
+//! The `log` and `log_format` settings.
 
 use tracing::level_filters::LevelFilter;
 
-/// How log lines are written.
+/// Format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Whether a filter has neither a level nor a target of this program. A mistyped level such as `warning` is read as
-/// a target, and nothing would be logged.
+/// Returns whether a filter contains neither a level nor one of Quorate's targets. A misspelled
+/// level such as `warning` parses as a target, which would disable all logging.
 pub(crate) fn is_mistyped_level(filter: &str) -> bool {
     !filter.split(',').map(str::trim).any(|part| {
         let is_level = part.parse::<LevelFilter>().is_ok();
@@ -26,8 +26,8 @@ pub(super) fn filter(text: &str) -> Result<String, String> {
     match tracing_subscriber::EnvFilter::try_new(text) {
         Ok(_) if !text.trim().is_empty() => Ok(text.to_owned()),
         Ok(_) | Err(_) => Err(format!(
-            "{text:?}: allowed is error, warn, info, debug, trace or off, or target=level pairs \
-             separated by commas"
+            "{text:?}: expected error, warn, info, debug, trace or off, or comma-separated \
+             target=level pairs"
         )),
     }
 }
@@ -36,7 +36,7 @@ pub(super) fn form(text: &str) -> Result<LogFormat, String> {
     match text {
         "text" => Ok(LogFormat::Text),
         "json" => Ok(LogFormat::Json),
-        _ => Err(format!("{text:?}: allowed are text and json")),
+        _ => Err(format!("{text:?}: expected text or json")),
     }
 }
 

@@ -1,8 +1,8 @@
-//! What each setting is called by whoever wrote it: a flag, a variable or a key of a file.
+//! Names each setting as the user set it: as a flag, an environment variable or a file key.
 
 use super::settings::name_of;
 
-/// The names of all settings that somebody wrote.
+/// Source names of the settings that were set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SettingNames(Vec<(&'static str, String)>);
 
@@ -11,12 +11,12 @@ impl SettingNames {
         self.0.push((key, name));
     }
 
-    /// Whether somebody wrote it.
+    /// Returns whether the user set this setting.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(named, _)| *named == key)
     }
 
-    /// Its name; the flag where nobody wrote it.
+    /// Returns the name under which the setting was set, or its flag if it was not set.
     pub(crate) fn of(&self, key: &str) -> String {
         let given = self.0.iter().find(|(named, _)| *named == key);
         given.map_or_else(|| name_of(key), |(_, name)| name.clone())

@@ -36,7 +36,7 @@ pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     let network = |part: &str| {
         let address = part.parse::<IpAddr>().map(IpNet::from);
         address.or_else(|_| part.parse()).map_err(|_| {
-            format!("{part:?} is no network: write one such as 10.0.0.0/8, or an address")
+            format!("{part:?}: expected an IP address or a CIDR network, such as 10.0.0.0/8")
         })
     };
     parts.map(network).collect()

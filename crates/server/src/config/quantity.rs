@@ -1,4 +1,4 @@
-//! Sizes such as `64MiB`, durations such as `100ms` and counts, as settings write them.
+//! Parses sizes such as `64MiB`, durations such as `100ms`, counts and booleans.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -7,14 +7,14 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
 
-/// Bytes: a whole number followed by nothing, `B`, `KiB`, `MiB` or `GiB`, within `allowed`.
+/// Parses a size in bytes: an integer with an optional unit `B`, `KiB`, `MiB` or `GiB`.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid range.
 pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u64, String> {
     let refused = || {
         let (least, most) = (show_size(*allowed.start()), show_size(*allowed.end()));
-        format!("{text:?}: allowed is a size from {least} to {most}, such as 512KiB or 64MiB")
+        format!("{text:?}: expected a size from {least} to {most}, such as 512KiB or 64MiB")
     };
     let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
     let factor = match unit {
@@ -27,15 +27,15 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
     number.checked_mul(factor).filter(|bytes| allowed.contains(bytes)).ok_or_else(refused)
 }
 
-/// A duration: a whole number followed by `ms`, `s`, `m`, `h` or `d`, within `allowed`. A number
-/// alone is in seconds.
+/// Parses a duration: an integer with the unit `ms`, `s`, `m`, `h` or `d`. The default unit is
+/// seconds.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid range.
 pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Duration, String> {
     let refused = || {
         let (least, most) = (show_duration(*allowed.start()), show_duration(*allowed.end()));
-        format!("{text:?}: allowed is a duration from {least} to {most}, such as 100ms or 5s")
+        format!("{text:?}: expected a duration from {least} to {most}, such as 100ms or 5s")
     };
     let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
     let milliseconds = match unit {
@@ -49,29 +49,29 @@ pub(crate) fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result
     milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(refused)
 }
 
-/// A whole number within `allowed`.
+/// Parses an integer within `allowed`.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid range.
 pub(crate) fn count(text: &str, allowed: &RangeInclusive<usize>) -> Result<usize, String> {
     let refused = || {
         let (least, most) = (allowed.start(), allowed.end());
-        format!("{text:?}: allowed is a whole number from {least} to {most}")
+        format!("{text:?}: expected an integer from {least} to {most}")
     };
     let (number, unit) = number_and_unit(text).ok_or_else(refused)?;
     let number = usize::try_from(number).ok().filter(|_| unit.is_empty());
     number.filter(|it| allowed.contains(it)).ok_or_else(refused)
 }
 
-/// `true` or `false`, or 1 or 0 as environments like to have it.
+/// Parses `true`, `false`, `1` or `0`.
 ///
 /// # Errors
-/// A text that says what is allowed.
+/// Returns a message with the valid values.
 pub(crate) fn truth(text: &str) -> Result<bool, String> {
     match text.trim() {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(format!("{text:?}: allowed are true and false")),
+        _ => Err(format!("{text:?}: expected true or false")),
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
             ["", "1", "3GiB", "64MB", "64mib", "-1", "1.5MiB", "MiB", "99999999999999GiB", "é"]
         {
             let expected =
-                format!("{wrong:?}: allowed is a size from 1KiB to 2GiB, such as 512KiB or 64MiB");
+                format!("{wrong:?}: expected a size from 1KiB to 2GiB, such as 512KiB or 64MiB");
             assert_eq!(read(wrong), Err(expected));
         }
     }
@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(read("1h"), Ok(Duration::from_hours(1)));
         for wrong in ["", "4ms", "61m", "5 seconds", "1.5s", "s", "-1s", "18446744073709551615h"] {
             let expected =
-                format!("{wrong:?}: allowed is a duration from 5ms to 1h, such as 100ms or 5s");
+                format!("{wrong:?}: expected a duration from 5ms to 1h, such as 100ms or 5s");
             assert_eq!(read(wrong), Err(expected));
         }
     }
@@ -140,11 +140,11 @@ mod tests {
     fn counts_and_truths() {
         assert_eq!(count("7", &(0..=7)), Ok(7));
         for wrong in ["8", "", "-1", "7s"] {
-            let expected = format!("{wrong:?}: allowed is a whole number from 0 to 7");
+            let expected = format!("{wrong:?}: expected an integer from 0 to 7");
             assert_eq!(count(wrong, &(0..=7)), Err(expected));
         }
         assert_eq!((truth("true"), truth("1")), (Ok(true), Ok(true)));
         assert_eq!((truth("false"), truth("0")), (Ok(false), Ok(false)));
-        assert_eq!(truth("yes"), Err("\"yes\": allowed are true and false".to_owned()));
+        assert_eq!(truth("yes"), Err("\"yes\": expected true or false".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! Values out of settings, and all mistakes at once.
+//! Parses individual settings, checks the rules between them, and collects the errors.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -17,14 +17,15 @@ use crate::tls::Tls;
 use crate::tls::files::{CLIENTS, Fault, Files, NODES};
 use crate::tls::peers::PeerTls;
 
-/// Takes values out of [`Settings`], remembers what was wrong and goes on with the default.
+/// Takes values from [`Settings`]. An invalid value is recorded and replaced by the default, so
+/// that validation can continue.
 pub(super) struct Reader {
     pub(super) settings: Settings,
     pub(super) mistakes: Vec<String>,
-    /// Keys whose value was refused or cannot be read: rules between settings leave them alone, for
-    /// a rule about a value that nobody meant would only mislead.
+    /// Keys whose value is invalid or unreadable. Rules between settings skip these keys, because a
+    /// follow-up error about a default value would mislead.
     pub(super) wrong: BTreeSet<&'static str>,
-    /// Of the keys that were given.
+    /// Source names of the settings that were set.
     pub(super) names: SettingNames,
 }
 
@@ -61,13 +62,13 @@ impl Reader {
         self.value(key, |text| quantity::size_bytes(text, &allowed)).unwrap_or(default)
     }
 
-    /// A number of which 0 means any.
+    /// Reads a limit for which 0 means unlimited.
     pub(super) fn bound(&mut self, key: &'static str) -> Option<usize> {
         let count = self.value(key, |text| quantity::count(text, &(0..=10_000_000)));
         count.filter(|count| *count > 0)
     }
 
-    /// `allowed` and `default` in milliseconds.
+    /// Reads a duration. `allowed` and `default` are in milliseconds.
     pub(super) fn time(
         &mut self,
         key: &'static str,
@@ -89,7 +90,8 @@ impl Reader {
         self.mistakes.push(format!("{}: {reason}", self.names.of(key)));
     }
 
-    /// A rule between two settings; told at the one that somebody wrote, the later one if both.
+    /// Checks a rule between two settings. A violation is reported for the second setting if the
+    /// user set it, and otherwise for the first.
     pub(super) fn ordered(&mut self, keys: [&'static str; 2], holds: bool, rule: &str) {
         if holds || !self.sound(&keys) {
             return;
@@ -99,8 +101,8 @@ impl Reader {
         self.mistakes.push(format!("{}: {rule}", self.names.of(told)));
     }
 
-    /// Where HTTP clients are accepted; and the place beside which `peer_listen` is by default, which
-    /// `listen_all` does not move.
+    /// Returns the HTTP listen address, and the address from which the default `peer_listen` is
+    /// derived. `listen_all` affects only the first.
     pub(super) fn http_listen(&mut self) -> (Endpoint, Endpoint) {
         let default = Endpoint::loopback(8848);
         let all = self.value("listen_all", quantity::truth).unwrap_or(false);
@@ -111,8 +113,8 @@ impl Reader {
         }
     }
 
-    /// Where the other nodes are accepted, and whether none is expected. Without a secret none can be
-    /// let in from beyond this machine: then a node that needs no other one stays on loopback.
+    /// Returns the peer listen address, and whether it fell back to loopback. That happens for a
+    /// single node without a cluster secret, which could not accept remote peers anyway.
     pub(super) fn peer_listen(&mut self, beside: &Endpoint, is_single: bool) -> (Endpoint, bool) {
         let listen = self.derived_listen("peer_listen", beside, -1000);
         let is_alone = is_single
@@ -142,8 +144,8 @@ impl Reader {
                 let (taken, sign) = (http.port(), if step < 0 { '-' } else { '+' });
                 let step = step.unsigned_abs();
                 let reason = format!(
-                    "not set, and {taken} (the port of http_listen) {sign} {step} is outside 1 \
-                     to 65535: write HOST:PORT"
+                    "must be set, because the default port (http_listen port {taken} {sign} \
+                     {step}) is outside 1 to 65535"
                 );
                 self.refuse(key, &reason);
                 http.at_port(0)
@@ -158,7 +160,7 @@ impl Reader {
                 self.sound(&[key, other_key]) && endpoint.collides_with(other)
             });
             if let Some((other_key, other)) = earlier {
-                let reason = format!("{endpoint} is taken by {other_key} ({other})");
+                let reason = format!("{endpoint} is already used by {other_key} ({other})");
                 self.refuse(key, &reason);
             }
             seen.push((key, endpoint));
@@ -170,8 +172,8 @@ impl Reader {
             self.value("advertise", |text| Endpoint::parse_dialled(text, peer_listen.port()));
         if given.is_none() && peer_listen.is_unspecified() && self.sound(&["advertise"]) {
             let reason = format!(
-                "required, because nobody can dial {peer_listen} (peer_listen): write the \
-                 HOST[:PORT] where the other nodes find this one"
+                "required when peer_listen is a wildcard address ({peer_listen}); set it to the \
+                 HOST[:PORT] at which the other nodes reach this node"
             );
             self.refuse("advertise", &reason);
         }
@@ -199,7 +201,7 @@ impl Reader {
             return;
         }
         if join_only == JoinOnly::Unlisted && peers.is_empty() {
-            self.refuse("join_only", "unlisted needs peers: write those that found the cluster");
+            self.refuse("join_only", "unlisted requires peers; list the initial members there");
             return;
         }
         if join_only != JoinOnly::No {
@@ -209,13 +211,18 @@ impl Reader {
             return;
         }
         if advertise.port() == 0 {
-            let reason = "port 0 does not go with peers: the other nodes must know it beforehand";
+            let reason =
+                "port 0 cannot be used with peers, because the other nodes need a fixed port";
             self.refuse("peer_listen", reason);
             return;
         }
         let listed: Vec<_> = peers.iter().map(ToString::to_string).collect();
         let listed = listed.join(",");
-        let reason = format!("{advertise} is not one of peers ({listed}): write this node's entry");
+        let reason = format!(
+            "this node's peer address {advertise} is not listed in peers ({listed}). The list \
+             must include this node and use peer ports (default 7848), not HTTP ports (default \
+             8848)"
+        );
         self.refuse("advertise", &reason);
     }
 
@@ -228,14 +235,14 @@ impl Reader {
         let sound = self.sound(&[key, "peer_listen", "http_listen"]);
         if secret.is_none() && sound && !peer_listen.is_loopback() {
             let reason = format!(
-                "required, because {peer_listen} (peer_listen) is beyond loopback: write a FILE, \
-                 or listen on 127.0.0.1 if this node is alone"
+                "required when peer_listen is not a loopback address ({peer_listen}); create a \
+                 secret file, or set peer_listen to 127.0.0.1 for a single node"
             );
             self.refuse(key, &reason);
         }
     }
 
-    /// Bounds of the history.
+    /// Reads the retention settings of the configuration history.
     pub(super) fn history(&mut self) -> HistoryBounds {
         let most = history::MAX_VERSIONS;
         let HistoryBounds { keep, versions } = HistoryBounds::default();
@@ -246,7 +253,7 @@ impl Reader {
         HistoryBounds { keep, versions }
     }
 
-    /// Certificates, and whether connections must have TLS.
+    /// Reads the TLS settings of the client ports and loads the certificates.
     pub(super) fn tls(&mut self) -> Option<Arc<Tls>> {
         let certificate = self.value(CLIENTS.certificate, existing_file);
         let key = self.value(CLIENTS.key, existing_file);
@@ -263,14 +270,14 @@ impl Reader {
             let given = [is_required.is_some(), key.is_some(), client_ca.is_some()];
             let other = others.iter().zip(given).find(|(_, is_given)| *is_given);
             if let Some(other) = other.map(|(key, _)| self.names.of(key)) {
-                self.refuse(CLIENTS.certificate, &format!("required, because {other} is there"));
+                self.refuse(CLIENTS.certificate, &format!("required when {other} is set"));
             }
             return None;
         };
         let is_required = is_required == Some(Use::Required);
         if client_ca.is_some() && !is_required {
-            let reason =
-                "asks for tls = required: whoever has no certificate would come without TLS";
+            let reason = "requires tls = required; otherwise a client could avoid the certificate check \
+                 by connecting without TLS";
             self.refuse(CLIENTS.authorities, reason);
         }
         let files = Files { names: CLIENTS, certificate, key, authorities: client_ca };
@@ -283,7 +290,7 @@ impl Reader {
         }
     }
 
-    /// Certificates of the nodes.
+    /// Reads the TLS settings of the peer port and loads the certificates.
     pub(super) fn peer_tls(&mut self, has_secret: bool) -> Option<PeerTls> {
         let certificate = self.value(NODES.certificate, existing_file);
         let key = self.value(NODES.key, existing_file);
@@ -299,11 +306,14 @@ impl Reader {
         let other = self.names.of(other);
         let (Some(certificate), Some(_)) = (certificate, &authorities) else {
             let absent = if given[0] { NODES.authorities } else { NODES.certificate };
-            self.refuse(absent, &format!("required, because {other} is there"));
+            self.refuse(absent, &format!("required when {other} is set"));
             return None;
         };
         if !has_secret && self.sound(&["cluster_secret_file"]) {
-            let reason = format!("required, because {other} is there: nodes ask for it inside TLS");
+            let reason = format!(
+                "required when {other} is set, because nodes also authenticate with the secret \
+                 inside TLS"
+            );
             self.refuse("cluster_secret_file", &reason);
             return None;
         }
@@ -318,7 +328,7 @@ impl Reader {
     }
 }
 
-/// How ports take TLS.
+/// Value of the `tls` and `peer_tls` settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Use {
     Off,
@@ -326,14 +336,14 @@ enum Use {
     Required,
 }
 
-/// Blank: as follows from the certificate.
+/// Parses a TLS mode. A blank value selects the default.
 fn tls_use(text: &str) -> Result<Option<Use>, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "off" => Ok(Some(Use::Off)),
         "optional" => Ok(Some(Use::Optional)),
         "required" => Ok(Some(Use::Required)),
-        _ => Err(format!("{text:?}: allowed are off, optional and required")),
+        _ => Err(format!("{text:?}: expected off, optional or required")),
     }
 }
 

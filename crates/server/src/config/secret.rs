@@ -1,41 +1,41 @@
-//! What all nodes of a cluster share.
+//! Reads the cluster secret and the Nacos token key from their files.
 
 use std::fmt;
 
 use super::file::decoded;
 use crate::access::TokenKey;
 
-/// The secret that all nodes share. Its `Debug` does not show it.
+/// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]
 pub(crate) struct ClusterSecret(Vec<u8>);
 
 impl ClusterSecret {
-    /// As calls between nodes and operators' requests carry it: bytes of any kind become text that
-    /// a header can carry.
+    /// Returns the secret in hexadecimal, as sent in request headers.
     pub(crate) fn header_text(&self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Whether it begins with a byte order mark. That is a part of it: clusters that run must keep their secret.
+    /// Returns whether the secret starts with a byte order mark. The mark is not stripped, because
+    /// that would change the secret of existing clusters.
     pub(crate) fn has_byte_order_mark(&self) -> bool {
         encoding_rs::Encoding::for_bom(&self.0).is_some()
     }
 
-    /// As [`Self::read`]; what does not exist is no secret.
+    /// Like [`Self::read`], but returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// What is wrong with a file that exists.
+    /// Returns a message if the file exists and is invalid.
     pub(crate) fn read_if_there(path: &str) -> Result<Option<Self>, String> {
         if std::path::Path::new(path).exists() { Self::read(path).map(Some) } else { Ok(None) }
     }
 
-    /// Reads a file.
+    /// Reads the secret from a file, without trailing line breaks.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns a message if the file is unreadable or the secret is too short.
     pub(crate) fn read(path: &str) -> Result<Self, String> {
         const LEAST_BYTES: usize = 16;
-        // Metadata first: opening a pipe would wait for its writer.
+        // Check the file type first, because opening a named pipe would block.
         let metadata = std::fs::metadata(path).map_err(|error| format!("{path}: {error}"))?;
         if !metadata.is_file() {
             return Err(format!("{path} is not a file"));
@@ -46,19 +46,19 @@ impl ClusterSecret {
         }
         if secret.len() < LEAST_BYTES {
             let found = secret.len();
-            return Err(format!("{path} has {found} bytes: allowed are {LEAST_BYTES} or more"));
+            return Err(format!("{path} has {found} bytes; at least {LEAST_BYTES} are required"));
         }
         Ok(Self(secret))
     }
 }
 
-/// Reads the file with the key of a Nacos cluster's tokens.
+/// Reads the token signing key of a Nacos cluster.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a message if the file is unreadable or the key is invalid.
 pub(super) fn token_key(path: &str) -> Result<TokenKey, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
-    let text = decoded(bytes).map_err(|_| format!("{path} is no text"))?;
+    let text = decoded(bytes).map_err(|_| format!("{path} is not a text file"))?;
     TokenKey::parse(&text).map_err(|reason| format!("{path} {reason}"))
 }
 

@@ -178,10 +178,10 @@ fn a_node_alone_needs_no_more_than_where_its_clients_are() {
 #[test]
 fn a_node_that_others_are_to_reach_says_what_that_needs() {
     let open = ("http-listen", "0.0.0.0:8848");
-    let advertise = "--advertise: required, because nobody can dial 0.0.0.0:7848 (peer_listen): \
-                     write the HOST[:PORT] where the other nodes find this one";
-    let secret = "--cluster-secret-file: required, because 0.0.0.0:7848 (peer_listen) is beyond \
-                  loopback: write a FILE, or listen on 127.0.0.1 if this node is alone";
+    let advertise = "--advertise: required when peer_listen is a wildcard address (0.0.0.0:7848); set it to \
+         the HOST[:PORT] at which the other nodes reach this node";
+    let secret = "--cluster-secret-file: required when peer_listen is not a loopback address \
+         (0.0.0.0:7848); create a secret file, or set peer_listen to 127.0.0.1 for a single node";
     refused(&[open, ("join-only", "true")], &[advertise, secret]);
     refused(&[open, ("peers", "a:7848,b:7848"), ("advertise", "a")], &[secret]);
     refused(&[open, ("peer-listen", "0.0.0.0:7848")], &[advertise, secret]);
@@ -216,20 +216,20 @@ fn the_image_lets_clients_in_and_changes_nothing_that_was_set() {
 fn derived_ports_must_be_ports() {
     refused(
         &[("http-listen", "127.0.0.1:64536")],
-        &["--grpc-listen: not set, and 64536 (the port of http_listen) + 1000 is outside 1 to \
-           65535: write HOST:PORT"],
+        &["--grpc-listen: must be set, because the default port (http_listen port 64536 + \
+             1000) is outside 1 to 65535"],
     );
     refused(
         &[("http-listen", "127.0.0.1:1000")],
-        &["--peer-listen: not set, and 1000 (the port of http_listen) - 1000 is outside 1 to \
-           65535: write HOST:PORT"],
+        &["--peer-listen: must be set, because the default port (http_listen port 1000 - 1000) \
+             is outside 1 to 65535"],
     );
     refused(&[("http-listen", "127.0.0.1:64535")], &[]);
     refused(&[("http-listen", "127.0.0.1:1001")], &[]);
     refused(&[("http-listen", "127.0.0.1:80"), ("peer-listen", "127.0.0.1:81")], &[]);
     refused(
         &[("grpc-listen", "0.0.0.0:8848")],
-        &["--grpc-listen: 0.0.0.0:8848 is taken by http_listen (127.0.0.1:8848)"],
+        &["--grpc-listen: 0.0.0.0:8848 is already used by http_listen (127.0.0.1:8848)"],
     );
 }
 
@@ -241,12 +241,12 @@ fn dns_is_served_where_somebody_says_so() {
     assert_eq!(given.map(|given| given.to_string()).as_deref(), Some("127.0.0.1:53"));
     refused(
         &[("dns-listen", "0.0.0.0:8848")],
-        &["--dns-listen: 0.0.0.0:8848 is taken by http_listen (127.0.0.1:8848)"],
+        &["--dns-listen: 0.0.0.0:8848 is already used by http_listen (127.0.0.1:8848)"],
     );
     refused(
         &[("dns-listen", "[::1]")],
-        &["--dns-listen: \"[::1]\" has no port: write HOST:PORT, such as 127.0.0.1:8848, \
-           [::1]:8848 or node-1:8848"],
+        &["--dns-listen: \"[::1]\" has no port; expected HOST:PORT, such as 127.0.0.1:8848, \
+             [::1]:8848 or node-1:8848"],
     );
 }
 
@@ -257,28 +257,31 @@ fn peers_are_a_list_that_holds_this_node() {
     refused(&[("peers", "127.0.0.1:7848 , b:7848")], &[]);
     refused(
         &[("peers", "a,b:7848,B:7848,0.0.0.0:7848,c:0")],
-        &["--peers: \"a\" has no port: write HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 or \
-           node-1:8848; \"B:7848\" stands twice; \"0.0.0.0:7848\" cannot be dialled: write a HOST \
-           and a port from 1 on; \"c:0\" cannot be dialled: write a HOST and a port from 1 on"],
+        &["--peers: \"a\" has no port; expected HOST:PORT, such as 127.0.0.1:8848, [::1]:8848 \
+             or node-1:8848; \"B:7848\" is listed twice; \"0.0.0.0:7848\" is not a reachable \
+             address: use a specific host and a port other than 0; \"c:0\" is not a reachable \
+             address: use a specific host and a port other than 0"],
     );
     refused(
         &[("peers", "a:7848,b:7848")],
-        &["--advertise: 127.0.0.1:7848 is not one of peers (a:7848,b:7848): write this node's \
-           entry"],
+        &["--advertise: this node's peer address 127.0.0.1:7848 is not listed in peers \
+             (a:7848,b:7848). The list must include this node and use peer ports (default 7848), \
+             not HTTP ports (default 8848)"],
     );
     refused(
         &[("peers", "a:7848,b:7848"), ("peer-listen", "127.0.0.1:0")],
-        &["--peer-listen: port 0 does not go with peers: the other nodes must know it beforehand"],
+        &["--peer-listen: port 0 cannot be used with peers, because the other nodes need a \
+             fixed port"],
     );
     refused(&[("peers", "a:7848"), ("join-only", "true")], &[]);
     refused(&[("join-only", "true")], &[]);
     refused(
         &[("join-only", "unlisted")],
-        &["--join-only: unlisted needs peers: write those that found the cluster"],
+        &["--join-only: unlisted requires peers; list the initial members there"],
     );
     refused(
         &[("join-only", "never")],
-        &["--join-only: \"never\": allowed are true, false and unlisted"],
+        &["--join-only: \"never\": expected true, false or unlisted"],
     );
     for (peers, joins) in [("a:7848,127.0.0.1:7848", false), ("a:7848,b:7848", true)] {
         let config = config(&[("peers", peers), ("join-only", "unlisted")]).unwrap();
@@ -288,20 +291,20 @@ fn peers_are_a_list_that_holds_this_node() {
 
 #[test]
 fn beyond_loopback_an_address_and_a_secret_are_needed() {
-    let needs_secret = "--cluster-secret-file: required, because 0.0.0.0:7848 (peer_listen) is \
-                        beyond loopback: write a FILE, or listen on 127.0.0.1 if this node is alone";
+    let needs_secret = "--cluster-secret-file: required when peer_listen is not a loopback address \
+         (0.0.0.0:7848); create a secret file, or set peer_listen to 127.0.0.1 for a single node";
     refused(
         &[("peer-listen", "0.0.0.0:7848")],
         &[
-            "--advertise: required, because nobody can dial 0.0.0.0:7848 (peer_listen): write the \
-           HOST[:PORT] where the other nodes find this one",
+            "--advertise: required when peer_listen is a wildcard address (0.0.0.0:7848); set it \
+             to the HOST[:PORT] at which the other nodes reach this node",
             needs_secret,
         ],
     );
     refused(&[("peer-listen", "0.0.0.0:7848"), ("advertise", "a")], &[needs_secret]);
     refused(
         &[("advertise", "0.0.0.0:7848")],
-        &["--advertise: \"0.0.0.0:7848\": others cannot dial an unspecified address"],
+        &["--advertise: \"0.0.0.0:7848\": a wildcard address cannot be advertised"],
     );
     let http = config(&[("http-listen", "10.0.0.1:8848"), ("peer-listen", "[::1]:7848")]).unwrap();
     assert!(http.clients_beyond_loopback());
@@ -320,9 +323,9 @@ fn a_secret_is_a_file_of_sixteen_bytes_or_more() {
     let secret = read(b"0123456789 abcdef\n\r\n").unwrap();
     assert_eq!(secret.header_text(), "3031323334353637383920616263646566");
     assert_eq!(format!("{secret:?}"), "ClusterSecret(..)");
-    let short = "--cluster-secret-file: FILE has 15 bytes: allowed are 16 or more";
+    let short = "--cluster-secret-file: FILE has 15 bytes; at least 16 are required";
     assert_eq!(read(b"0123456789abcde\n").unwrap_err(), short);
-    let empty = "--cluster-secret-file: FILE has 0 bytes: allowed are 16 or more";
+    let empty = "--cluster-secret-file: FILE has 0 bytes; at least 16 are required";
     assert_eq!(read(b"\n").unwrap_err(), empty);
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
@@ -339,7 +342,7 @@ fn a_data_directory_is_a_directory() {
     let path = file.path().to_str().unwrap();
     let line = format!("--data-dir: {path:?} exists and is not a directory");
     refused(&[("data-dir", path)], &[&line]);
-    refused(&[("data-dir", "")], &["--data-dir: \"\": write a DIR"]);
+    refused(&[("data-dir", "")], &["--data-dir: the path is empty"]);
     refused(&[("data-dir", "/")], &[]);
 }
 
@@ -347,26 +350,24 @@ fn a_data_directory_is_a_directory() {
 fn values_have_bounds() {
     refused(
         &[("max-keys-per-poll", "0")],
-        &["--max-keys-per-poll: \"0\": allowed is a whole number from 1 to 1000000"],
+        &["--max-keys-per-poll: \"0\": expected an integer from 1 to 1000000"],
     );
     refused(
         &[("raft-segment-bytes", "1KiB")],
-        &[
-            "--raft-segment-bytes: \"1KiB\": allowed is a size from 64KiB to 1GiB, such as 512KiB or \
-           64MiB",
-        ],
+        &["--raft-segment-bytes: \"1KiB\": expected a size from 64KiB to 1GiB, such as 512KiB \
+             or 64MiB"],
     );
     refused(
         &[("proposal-deadline", "2m")],
-        &["--proposal-deadline: \"2m\": allowed is a duration from 100ms to 1m, such as 100ms or \
-           5s"],
+        &["--proposal-deadline: \"2m\": expected a duration from 100ms to 1m, such as 100ms or \
+             5s"],
     );
-    refused(&[("log-format", "xml")], &["--log-format: \"xml\": allowed are text and json"]);
+    refused(&[("log-format", "xml")], &["--log-format: \"xml\": expected text or json"]);
     refused(&[("log", "warn,quorate_raft=debug")], &[]);
     refused(
         &[("log", "quorate_raft=loud")],
-        &["--log: \"quorate_raft=loud\": allowed is error, warn, info, debug, trace or off, or \
-           target=level pairs separated by commas"],
+        &["--log: \"quorate_raft=loud\": expected error, warn, info, debug, trace or off, or \
+             comma-separated target=level pairs"],
     );
     let config = config(&[("max-held-polls", "7"), ("snapshot-every-seconds", "3")]).unwrap();
     assert_eq!(config.limits.max_held_polls, Some(7));
@@ -377,21 +378,20 @@ fn values_have_bounds() {
 fn rules_between_settings_are_told_at_the_one_that_was_written() {
     refused(
         &[("raft-heartbeat", "400ms")],
-        &["--raft-heartbeat: raft_election_min must be more than raft_heartbeat"],
+        &["--raft-heartbeat: raft_election_min must be greater than raft_heartbeat"],
     );
     refused(
         &[("raft-election-min", "1s"), ("raft-election-max", "1s")],
-        &["--raft-election-max: raft_election_max must be more than raft_election_min"],
+        &["--raft-election-max: raft_election_max must be greater than raft_election_min"],
     );
     refused(
         &[("form-body-max-bytes", "512MiB")],
-        &["--form-body-max-bytes: body_in_flight_max_bytes must have room for one body of \
-           form_body_max_bytes"],
+        &["--form-body-max-bytes: body_in_flight_max_bytes must be at least form_body_max_bytes"],
     );
     // Nobody knows what the wrong one was meant to be.
     refused(
         &[("raft-heartbeat", "2s"), ("raft-election-min", "?"), ("raft-election-max", "9s")],
-        &["--raft-election-min: \"?\": allowed is a duration from 20ms to 1m, such as 100ms or 5s"],
+        &["--raft-election-min: \"?\": expected a duration from 20ms to 1m, such as 100ms or 5s"],
     );
 }
 
@@ -405,16 +405,17 @@ fn where_requests_come_in() {
     assert_eq!(shown, ["10.0.0.0/8", "::1/128", "192.168.0.1/32"]);
     refused(
         &[("context-path", "/a b")],
-        &["--context-path: \"/a b\": allowed are letters, digits, - _ . ~ and /, such as /nacos"],
+        &["--context-path: \"/a b\": expected a path of letters, digits and - _ . ~ /, such as \
+             /nacos"],
     );
     refused(
         &[("context-path", "/console/")],
-        &["--context-path: \"/console/\": the console of this server is there"],
+        &["--context-path: \"/console/\": this path is reserved for the web console"],
     );
     refused(
         &[("trusted-proxies", "10.0.0.0/33")],
-        &["--trusted-proxies: \"10.0.0.0/33\" is no network: write one such as 10.0.0.0/8, or an \
-           address"],
+        &["--trusted-proxies: \"10.0.0.0/33\": expected an IP address or a CIDR network, such \
+             as 10.0.0.0/8"],
     );
 }
 
@@ -433,14 +434,14 @@ fn all_mistakes_of_all_sources_are_told_at_once() {
     assert_eq!(
         lines,
         [
-            "heartbeat in q.toml: allowed is a text, a whole number, true, false or a list of texts",
-            "limits in q.toml: there are no sections: write its settings without [limits]",
-            "prot in q.toml: there is no such setting",
-            "--http-listen: \"8848\" has no host: write HOST:PORT, such as 127.0.0.1:8848",
-            "peers in q.toml: \"b\" has no port: write HOST:PORT, such as 127.0.0.1:8848, \
+            "heartbeat in q.toml: expected a string, an integer, a boolean or a list of strings",
+            "limits in q.toml: sections are not supported; remove the line [limits]",
+            "prot in q.toml: unknown setting",
+            "--http-listen: \"8848\" has no host; expected HOST:PORT, such as 127.0.0.1:8848",
+            "peers in q.toml: \"b\" has no port; expected HOST:PORT, such as 127.0.0.1:8848, \
              [::1]:8848 or node-1:8848",
-            "QUORATE_LOG_FORMAT: \"yaml\": allowed are text and json",
-            "max_held_polls in q.toml: \"-1\": allowed is a whole number from 0 to 10000000",
+            "QUORATE_LOG_FORMAT: \"yaml\": expected text or json",
+            "max_held_polls in q.toml: \"-1\": expected an integer from 0 to 10000000",
         ]
     );
 }
@@ -457,39 +458,16 @@ fn a_file_that_cannot_be_read_hides_no_other_mistake() {
     assert_eq!(
         told(file.path(), &[("raft-heartbeat", "x")]),
         [
-            "FILE, line 1: put it in quotes: log = \"info\"",
-            "FILE, line 3: put it in quotes: peers = \"a:7848\"",
-            "htpp_listen in FILE: there is no such setting: write http_listen",
-            "join_only in FILE: \"2\": allowed are true, false and unlisted",
-            "--raft-heartbeat: \"x\": allowed is a duration from 10ms to 10s, such as 100ms or 5s",
+            "FILE, line 1: put the value in quotes: log = \"info\"",
+            "FILE, line 3: put the value in quotes: peers = \"a:7848\"",
+            "htpp_listen in FILE: unknown setting; did you mean http_listen?",
+            "join_only in FILE: \"2\": expected true, false or unlisted",
+            "--raft-heartbeat: \"x\": expected a duration from 10ms to 10s, such as 100ms or 5s",
         ]
     );
     // What the file may say is not missed: here a secret and an address.
     let open = [("peer-listen", "0.0.0.0:7848"), ("log-format", "xml")];
-    let absent =
-        "--config: /nowhere/q.toml is not readable: No such file or directory (os error 2)";
-    let format = "--log-format: \"xml\": allowed are text and json";
+    let absent = "--config: cannot read /nowhere/q.toml: No such file or directory (os error 2)";
+    let format = "--log-format: \"xml\": expected text or json";
     assert_eq!(told(Path::new("/nowhere/q.toml"), &open), [absent, format]);
-}
-
-#[test]
-fn the_explained_file_sets_the_defaults() {
-    let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/quorate.toml"));
-    let text = std::fs::read_to_string(path).unwrap();
-    // As it stands every line is a comment; with the settings uncommented it must say the same.
-    assert_eq!(text.parse::<toml::Table>().unwrap().len(), 0);
-    for setting in SETTINGS {
-        let line = text.lines().find(|line| line.starts_with(&format!("#{} = ", setting.key)));
-        let line = line.unwrap_or_else(|| panic!("{} is not explained", setting.key));
-        let table: toml::Table = line.trim_start_matches('#').parse().unwrap();
-        let value = &table[setting.key];
-        let shown = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let derived =
-            setting.default.contains(' ') || ["none", "peer_listen"].contains(&setting.default);
-        assert!(derived || shown == setting.default, "{line}: {}", setting.default);
-    }
-    let known = text.lines().filter(|line| {
-        line.strip_prefix('#').is_some_and(|rest| rest.contains(" = ") && !rest.starts_with(' '))
-    });
-    assert_eq!(known.count(), SETTINGS.len());
 }

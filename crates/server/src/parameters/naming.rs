@@ -1,4 +1,4 @@
-//! The check in front of all operations on services, whatever the dialect.
+//! Parameter checks for service discovery requests, shared by all protocols.
 
 use quorate_core::naming::Metadata;
 
@@ -8,7 +8,8 @@ pub(super) const SERVICE: Rule = Rule {
     name: "serviceName",
     limit: 512,
     allows: |c| !c.is_whitespace() && !('\u{4e00}'..='\u{9fa5}').contains(&c) && !c.is_control(),
-    allowed: "all but white space and Chinese letters, and no @ in front and no @@",
+    allowed: "all characters except whitespace and Chinese characters; the name cannot start with @ \
+         or contain @@",
 };
 pub(super) const CLUSTER: Rule = Rule {
     name: "cluster",
@@ -16,18 +17,19 @@ pub(super) const CLUSTER: Rule = Rule {
     allows: |c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'),
     allowed: "letters, digits, _ and -",
 };
-/// What a client calls an instance: that has an address, a cluster and the name of a service in it.
+/// An instance ID from a client. It contains an address, a cluster name and a service name.
 const INSTANCE_ID: Rule =
     Rule { name: "instanceId", limit: 2048, allows: |_| true, allowed: "all" };
-/// All the clusters that are asked for: the reference has no such limit.
+/// A list of cluster names. Nacos has no limit for the whole list.
 const CLUSTERS: Rule = Rule { name: "clusters", limit: 4096, allows: |_| true, allowed: "all" };
-/// UTF-16 units that all names and values of an instance's metadata may have, where nothing else is set: over
-/// HTTP as many as in the reference,
+/// Default limit for instance metadata over HTTP, in UTF-16 units of all keys and values. Nacos has
+/// the same limit.
 pub(crate) const METADATA_OVER_HTTP: usize = 1024;
-/// and more over gRPC, by which providers of Dubbo register, who have some thousands.
+/// Default limit over gRPC. It is higher because Dubbo providers register several thousand
+/// characters.
 pub(crate) const METADATA_OVER_GRPC: usize = 16 * 1024;
 
-/// The three names of a service. Blank ones pass.
+/// Checks the namespace, group and name of a service. Blank values pass.
 pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), String> {
     NAMESPACE.check(namespace)?;
     SERVICE.check(service)?;
@@ -37,31 +39,30 @@ pub(crate) fn names(namespace: &str, group: &str, service: &str) -> Result<(), S
     GROUP.check(group)
 }
 
-/// Names of clusters, separated by commas.
+/// Checks a comma-separated list of cluster names.
 pub(crate) fn clusters(names: &str) -> Result<(), String> {
     CLUSTERS.check(names)?;
     names.split(',').try_for_each(|name| CLUSTER.check(name))
 }
 
-/// A name that a client gives to an instance.
 pub(crate) fn instance_id(id: &str) -> Result<(), String> {
     INSTANCE_ID.check(id)
 }
 
-/// Where an instance is: its address and the one cluster it is in.
+/// Checks the IP address and cluster name of an instance.
 pub(crate) fn place(ip: &str, cluster: &str) -> Result<(), String> {
     CLUSTER.check(cluster)?;
     IP.check(ip)
 }
 
-/// A port; blank is 0.
+/// Parses a port. A blank value is 0.
 pub(crate) fn port(text: &str) -> Result<u16, String> {
     let text = text.trim();
     let illegal = || "Param 'port' is illegal, the value should be between 0 and 65535.".to_owned();
     if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| illegal()) }
 }
 
-/// Metadata as a whole.
+/// Checks the total length of the metadata.
 pub(crate) fn metadata(metadata: &Metadata, most: usize) -> Result<(), String> {
     let text: String = metadata.iter().flat_map(|(name, value)| [name, value]).collect();
     if is_longer(&text, most) {

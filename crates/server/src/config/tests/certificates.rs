@@ -49,16 +49,13 @@ fn certificates_are_read_as_people_save_them() {
         ([("tls-certificate-file", &right), ("tls-key-file", &other)], "does not match any"),
         (
             [("tls-certificate-file", &right), ("tls-client-ca-file", &right)],
-            "asks for tls = required",
+            "requires tls = required",
         ),
         (
             [("tls", "required"), ("log", "info")],
-            "--tls-certificate-file: required, because --tls is there",
+            "--tls-certificate-file: required when --tls is set",
         ),
-        (
-            [("tls-certificate-file", &right), ("tls", "yes")],
-            "allowed are off, optional and required",
-        ),
+        ([("tls-certificate-file", &right), ("tls", "yes")], "expected off, optional or required"),
     ] {
         let Mistakes(lines) = config(&flags).map(drop).unwrap_err();
         let told = told.replace("PKCS12", &pkcs12).replace("PROTECTED", &protected);

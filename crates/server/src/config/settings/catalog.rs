@@ -1,0 +1,375 @@
+//! The list of all settings. Flags, environment variables, file keys, `--help`,
+//! `deploy/quorate.toml` and `docs/reference/settings.md` are all generated from it.
+
+/// Heading under which a setting is documented.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Section {
+    Storage,
+    Network,
+    Cluster,
+    Tls,
+    Auth,
+    IdentityProviders,
+    Logging,
+    Limits,
+    Naming,
+    Compatibility,
+    Raft,
+}
+
+impl Section {
+    pub(crate) const fn heading(self) -> &'static str {
+        match self {
+            Self::Storage => "Storage",
+            Self::Network => "Network",
+            Self::Cluster => "Cluster",
+            Self::Tls => "TLS",
+            Self::Auth => "Authentication and audit",
+            Self::IdentityProviders => "OIDC and LDAP",
+            Self::Logging => "Logging",
+            Self::Limits => "Limits",
+            Self::Naming => "Service discovery",
+            Self::Compatibility => "Nacos compatibility",
+            Self::Raft => "Raft",
+        }
+    }
+}
+
+/// Definition of one setting.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) section: Section,
+    /// Key in the settings file.
+    pub(crate) key: &'static str,
+    /// Flag, without the leading `--`.
+    pub(crate) flag: &'static str,
+    pub(crate) env: &'static str,
+    /// Placeholder for the value in `--help`. Empty for a boolean flag.
+    pub(crate) value: &'static str,
+    /// Default value, or a description of how it is derived.
+    pub(crate) default: &'static str,
+    /// Description. The first sentence must stand alone, because `-h` shows nothing else.
+    pub(crate) help: &'static str,
+    /// Closest Nacos property, or an empty string.
+    pub(crate) nacos: &'static str,
+}
+
+macro_rules! settings {
+    ($($section:ident {$(
+        $key:literal $flag:literal $env:literal $value:literal $default:literal
+        $help:literal $(nacos $nacos:literal)?;
+    )*})*) => {
+        /// All settings, in documentation order.
+        pub(crate) const SETTINGS: &[Setting] = &[$($(Setting {
+            section: Section::$section, key: $key, flag: $flag, env: $env, value: $value,
+            default: $default, help: $help, nacos: concat!($($nacos)?),
+        },)*)*];
+    };
+}
+
+settings! {
+    Storage {
+        "data_dir" "data-dir" "QUORATE_DATA_DIR" "DIR" "./quorate-data"
+            "Data directory, created if missing. It holds the node's identity, Raft log, \
+             snapshots and store. Only one process can use it at a time. Never copy it to create \
+             another node."
+            nacos "nacos.home";
+        "history_keep" "history-keep" "QUORATE_HISTORY_KEEP" "DURATION" "720h"
+            "Retention time of old configuration versions, 1m to 87600h. The leader checks once a \
+             minute, and only its value is used."
+            nacos "nacos.config.retention.days";
+        "history_versions" "history-versions" "QUORATE_HISTORY_VERSIONS" "COUNT" "100"
+            "Maximum number of old versions per configuration, 1 to 100. Versions of its gray \
+             releases count toward the limit. Only the leader's value is used.";
+    }
+    Network {
+        "http_listen" "http-listen" "QUORATE_HTTP_LISTEN" "HOST:PORT" "127.0.0.1:8848"
+            "Address of the HTTP API and the web console. On a non-loopback address, a new \
+             cluster requires authentication."
+            nacos "nacos.server.main.port";
+        "listen_all" "listen-all" "QUORATE_LISTEN_ALL" "" "false"
+            "Listen on 0.0.0.0:8848 unless http_listen is set. The container image's default \
+             command enables this.";
+        "grpc_listen" "grpc-listen" "QUORATE_GRPC_LISTEN" "HOST:PORT"
+            "http_listen with port + 1000"
+            "Address of the gRPC API. Nacos clients expect it at the HTTP port plus 1000."
+            nacos "nacos.server.grpc.port.offset";
+        "dns_listen" "dns-listen" "QUORATE_DNS_LISTEN" "HOST:PORT" "none"
+            "Address of the read-only DNS server (UDP and TCP). It serves A, AAAA and SRV records \
+             for SERVICE.GROUP.NAMESPACE.quorate without authentication. On a host with several \
+             addresses, use one of them rather than 0.0.0.0. Port 53 requires \
+             CAP_NET_BIND_SERVICE.";
+        "advertise_http" "advertise-http" "QUORATE_ADVERTISE_HTTP" "HOST[:PORT]"
+            "http_listen, with the host of advertise for a wildcard address"
+            "HTTP address reported to clients in node lists.";
+        "advertise_grpc" "advertise-grpc" "QUORATE_ADVERTISE_GRPC" "HOST[:PORT]"
+            "grpc_listen, with the host of advertise for a wildcard address"
+            "gRPC address reported to clients in node lists.";
+        "http_idle_timeout" "http-idle-timeout" "QUORATE_HTTP_IDLE_TIMEOUT" "DURATION" "90s"
+            "Idle timeout of HTTP connections, 1s to 1h. Keep it above your load balancer's idle \
+             timeout (often 60s) to avoid sporadic 502 errors.";
+        "trusted_proxies" "trusted-proxies" "QUORATE_TRUSTED_PROXIES" "NETWORK,..." "none"
+            "Networks of the reverse proxies that may report a client's address, such as \
+             10.0.0.0/8. The client address is the last address in the proxy's header that is \
+             outside these networks. Without this setting, the audit log and rate limits use the \
+             address of the connection, and gray releases use the first address in \
+             X-Forwarded-For, as Nacos does.";
+        "client_address_header" "client-address-header" "QUORATE_CLIENT_ADDRESS_HEADER" "HEADER"
+            "auto"
+            "Header that the trusted proxies set: X-Forwarded-For, X-Real-IP, Forwarded or auto. \
+             The other headers are ignored. auto reads X-Forwarded-For and falls back to \
+             X-Real-IP, which is safe only if the proxies always set X-Forwarded-For.";
+    }
+    Cluster {
+        "peers" "peers" "QUORATE_PEERS" "HOST:PORT,..." "none (single node)"
+            "Peer addresses of the initial members, including this node. Use the same list on \
+             every node, with peer ports rather than HTTP ports. The cluster bootstraps when all \
+             listed nodes are reachable and empty. After that, the replicated membership takes \
+             precedence."
+            nacos "nacos.member.list";
+        "peer_listen" "peer-listen" "QUORATE_PEER_LISTEN" "HOST:PORT"
+            "http_listen with port - 1000"
+            "Address for Raft traffic between nodes. A non-loopback address requires \
+             cluster_secret_file. Without peers and a cluster secret, the default host is \
+             127.0.0.1.";
+        "advertise" "advertise" "QUORATE_ADVERTISE" "HOST[:PORT]" "peer_listen"
+            "Address at which the other nodes reach this node. The port defaults to that of \
+             peer_listen. Required if peer_listen is 0.0.0.0 or [::]. It must be listed in peers, \
+             unless join_only is set."
+            nacos "nacos.inetutils.ip-address";
+        "cluster_secret_file" "cluster-secret-file" "QUORATE_CLUSTER_SECRET_FILE" "FILE" "none"
+            "File with the secret that all nodes share. It authenticates every request between \
+             nodes, and must have at least 16 bytes without trailing line breaks."
+            nacos "nacos.core.auth.server.identity.value";
+        "other_cluster_secret_file" "other-cluster-secret-file" "QUORATE_OTHER_CLUSTER_SECRET_FILE" "FILE"
+            "none"
+            "File with a second secret that is also accepted, for rotating the secret one node at \
+             a time. The file does not have to exist.";
+        "join_only" "join-only" "QUORATE_JOIN_ONLY" "" "false"
+            "Join an existing cluster and never bootstrap one. The node joins the cluster of \
+             peers, or waits to be added. With the value unlisted, this applies only if advertise \
+             is not listed in peers.";
+        "auto_replace" "auto-replace" "QUORATE_AUTO_REPLACE" "" "true"
+            "Replace a voter that lost its disk with the empty node at the same address. All \
+             other voters must be healthy. Only the leader's value is used.";
+        "auto_replace_after" "auto-replace-after" "QUORATE_AUTO_REPLACE_AFTER" "DURATION" "30s"
+            "Time for which a voter must be unreachable before it is replaced automatically, 1s \
+             to 24h.";
+    }
+    Tls {
+        "tls" "tls" "QUORATE_TLS" "MODE" "optional with a certificate, otherwise off"
+            "TLS mode of the HTTP and gRPC ports: off, optional or required. optional also \
+             accepts plaintext connections. required accepts them only from localhost."
+            nacos "nacos.remote.server.rpc.tls.enableTls";
+        "tls_certificate_file" "tls-certificate-file" "QUORATE_TLS_CERTIFICATE_FILE" "FILE" "none"
+            "Server certificate and its chain (PEM). The file is reloaded when it changes."
+            nacos "nacos.remote.server.rpc.tls.certChainFile";
+        "tls_key_file" "tls-key-file" "QUORATE_TLS_KEY_FILE" "FILE" "the certificate file"
+            "Unencrypted private key of the server certificate (PEM)."
+            nacos "nacos.remote.server.rpc.tls.certPrivateKey";
+        "tls_client_ca_file" "tls-client-ca-file" "QUORATE_TLS_CLIENT_CA_FILE" "FILE" "none"
+            "CA certificates (PEM) used to verify client certificates. Enables mTLS, and requires \
+             tls = required.";
+        "peer_certificate_file" "peer-certificate-file" "QUORATE_PEER_CERTIFICATE_FILE" "FILE"
+            "none (keys are derived from the cluster secret)"
+            "Certificate and chain (PEM) for mTLS between nodes. It needs the subject alternative \
+             name quorate-peer and the serverAuth and clientAuth usages. The cluster secret is \
+             still required. The file is reloaded when it changes.";
+        "peer_key_file" "peer-key-file" "QUORATE_PEER_KEY_FILE" "FILE" "the certificate file"
+            "Unencrypted private key of the peer certificate (PEM).";
+        "peer_ca_file" "peer-ca-file" "QUORATE_PEER_CA_FILE" "FILE" "none"
+            "CA certificates (PEM) used to verify the other nodes. Required with \
+             peer_certificate_file.";
+        "peer_tls" "peer-tls" "QUORATE_PEER_TLS" "MODE" "optional with a certificate"
+            "Whether other nodes must present a certificate: optional or required. optional also \
+             accepts nodes that have only the cluster secret, for use while you roll out \
+             certificates.";
+    }
+    Auth {
+        "auth" "auth" "QUORATE_AUTH" "MODE" "enforce, or off on loopback"
+            "Access control mode of a new cluster: enforce, observe or off. observe records the \
+             requests that would be denied, but allows them. This setting applies only at \
+             bootstrap; change the mode later with `quorate auth`."
+            nacos "nacos.core.auth.enabled";
+        "first_password_file" "first-password-file" "QUORATE_FIRST_PASSWORD_FILE" "FILE" "none"
+            "File with the password of the first administrator, nacos. It is used only while no \
+             administrator exists.";
+        "token_ttl" "token-ttl" "QUORATE_TOKEN_TTL" "DURATION" "5h"
+            "Lifetime of a login token, 1m to 720h. Nacos clients log in again automatically."
+            nacos "nacos.core.auth.plugin.nacos.token.expire.seconds";
+        "token_key_file" "token-key-file" "QUORATE_TOKEN_KEY_FILE" "FILE" "none"
+            "File with the token signing key of the Nacos cluster that you migrate from. Its \
+             tokens are accepted for users that exist in Quorate. Remove the setting a day after \
+             the migration, because a password change does not revoke these tokens. The example \
+             keys from the Nacos documentation are rejected."
+            nacos "nacos.core.auth.plugin.nacos.token.secret.key";
+        "audit_files" "audit-files" "QUORATE_AUDIT_FILES" "COUNT" "8"
+            "Number of audit log files to retain in DATA_DIR/audit. 0 disables the audit log.";
+        "audit_file_bytes" "audit-file-bytes" "QUORATE_AUDIT_FILE_BYTES" "SIZE" "64MiB"
+            "Maximum size of one audit log file, 64KiB to 1GiB.";
+    }
+    IdentityProviders {
+        "issuer_ca_file" "issuer-ca-file" "QUORATE_ISSUER_CA_FILE" "FILE" "none"
+            "Additional CA certificates (PEM) used to verify OIDC providers and the LDAP server. \
+             For OIDC, the file is reloaded when it changes. LDAP reads it at startup.";
+        "issuer_secret_file" "issuer-secret-file" "QUORATE_ISSUER_SECRET_FILE" "FILE" "none"
+            "File with the OIDC client secrets for single sign-on. Each line has an issuer URL, a \
+             client ID and a secret. Clients without a line are public clients. Use the same file \
+             on every node; it is reloaded when it changes.";
+        "issuer_ask_every" "issuer-ask-every" "QUORATE_ISSUER_ASK_EVERY" "DURATION" "5m"
+            "Interval for revalidating single sign-on users with their OIDC provider, 1s to 24h. \
+             A removed user loses access within this time. Keep it below the provider's session \
+             idle timeout (30 minutes in Keycloak), or sessions end at the first check.";
+        "ldap_url" "ldap-url" "QUORATE_LDAP_URL" "URL" "none"
+            "LDAP server for users without a local account. Use ldaps://HOST[:PORT], or ldap:// \
+             for StartTLS (no TLS on loopback). Use the same LDAP settings on every node."
+            nacos "nacos.core.auth.ldap.url";
+        "ldap_base" "ldap-base" "QUORATE_LDAP_BASE" "DN" "none"
+            "Search base for LDAP users. Required with ldap_url."
+            nacos "nacos.core.auth.ldap.basedc";
+        "ldap_filter" "ldap-filter" "QUORATE_LDAP_FILTER" "FILTER" "(uid={})"
+            "Search filter for LDAP users, in which {} is the login name. For Active Directory, \
+             use `(&(sAMAccountName={})(!(userAccountControl:1.2.840.113556.1.4.803:=2)))`."
+            nacos "nacos.core.auth.ldap.filter.prefix";
+        "ldap_user_attribute" "ldap-user-attribute" "QUORATE_LDAP_USER_ATTRIBUTE" "ATTRIBUTE"
+            "from ldap_filter"
+            "LDAP attribute that holds the user name, whichever name the user logs in with. The \
+             default is uid or sAMAccountName if ldap_filter compares it with {}, and otherwise \
+             the first attribute that it compares with {}.";
+        "ldap_group_base" "ldap-group-base" "QUORATE_LDAP_GROUP_BASE" "DN" "same as ldap_base"
+            "Search base for LDAP groups. Choose a subtree in which only administrators can \
+             create groups.";
+        "ldap_nested_group_depth" "ldap-nested-group-depth" "QUORATE_LDAP_NESTED_GROUP_DEPTH" "COUNT"
+            "0"
+            "Levels of nested LDAP groups to resolve, 0 to 16. With 0, only direct memberships \
+             apply.";
+        "ldap_bind" "ldap-bind" "QUORATE_LDAP_BIND" "DN" "none"
+            "Account that searches for LDAP users and groups. It must be able to read lock \
+             attributes such as pwdAccountLockedTime. Without it, searches are anonymous."
+            nacos "nacos.core.auth.ldap.userDn";
+        "ldap_password_file" "ldap-password-file" "QUORATE_LDAP_PASSWORD_FILE" "FILE" "none"
+            "File with the password of ldap_bind. Changes apply without a restart."
+            nacos "nacos.core.auth.ldap.password";
+        "ldap_ask_every" "ldap-ask-every" "QUORATE_LDAP_ASK_EVERY" "DURATION" "5m"
+            "Interval for revalidating LDAP users, 1s to 24h. Deleted, locked and disabled users \
+             lose access within this time.";
+    }
+    Logging {
+        "log" "log" "QUORATE_LOG" "FILTER" "info,openraft=error"
+            "Log level: error, warn, info, debug, trace or off. You can also set levels by \
+             target, as in warn,quorate_raft=debug. Per-request lines are logged only if you name \
+             their targets: config-client-request=info or config-trace=info.";
+        "log_format" "log-format" "QUORATE_LOG_FORMAT" "FORMAT" "text"
+            "Log format: text or json. Logs go to standard output, one line per event.";
+    }
+    Limits {
+        "max_held_polls" "max-held-polls" "QUORATE_MAX_HELD_POLLS" "COUNT" "0"
+            "Maximum number of concurrent long polls. Further polls get status 503. With 0, the \
+             limit follows from the hard open-file limit.";
+        "max_grpc_connections" "max-grpc-connections" "QUORATE_MAX_GRPC_CONNECTIONS" "COUNT" "0"
+            "Maximum number of gRPC connections. Further connections are closed. With 0, the \
+             limit follows from the hard open-file limit.";
+        "max_grpc_connections_per_ip" "max-grpc-connections-per-ip" "QUORATE_MAX_GRPC_CONNECTIONS_PER_IP" "COUNT"
+            "0"
+            "Maximum number of gRPC connections from clients that report the same IP address. \
+             Further connections are closed during setup, and their clients try another node. 0 \
+             is unlimited.";
+        "max_requests_per_user" "max-requests-per-user" "QUORATE_MAX_REQUESTS_PER_USER" "COUNT" "0"
+            "Rate limit per user on each node, in requests per second. Further requests get \
+             status 429, or error code 503 over gRPC. Requests that need no permission, such as \
+             health checks and logins, are not counted. Many clients may share one user. 0 is \
+             unlimited.";
+        "max_requests_per_address" "max-requests-per-address" "QUORATE_MAX_REQUESTS_PER_ADDRESS" "COUNT"
+            "0"
+            "Rate limit per client address on each node, in requests per second. It works like \
+             max_requests_per_user. Clients behind a proxy may share one address. 0 is unlimited.";
+        "max_keys_per_poll" "max-keys-per-poll" "QUORATE_MAX_KEYS_PER_POLL" "COUNT" "10000"
+            "Maximum number of configurations in one long poll, 1 to 1000000. Larger polls are \
+             rejected.";
+        "form_body_max_bytes" "form-body-max-bytes" "QUORATE_FORM_BODY_MAX_BYTES" "SIZE" "32MiB"
+            "Maximum size of a request body, 1KiB to 1GiB. A configuration can have 10 MiB, and \
+             percent-encoding can triple its size.";
+        "body_in_flight_max_bytes" "body-in-flight-max-bytes" "QUORATE_BODY_IN_FLIGHT_MAX_BYTES" "SIZE"
+            "256MiB"
+            "Maximum total size of the request bodies in memory. Large responses have a separate \
+             budget of the same size. Further requests get status 503. It must be at least \
+             form_body_max_bytes.";
+        "proposal_deadline" "proposal-deadline" "QUORATE_PROPOSAL_DEADLINE" "DURATION" "5s"
+            "Timeout for a write to reach a quorum, including any leader election, 100ms to 1m. \
+             Most Nacos clients time out after 5s.";
+        "poll_hold_min" "poll-hold-min" "QUORATE_POLL_HOLD_MIN" "DURATION" "10s"
+            "Minimum time for which a long poll is held, whatever timeout the client requests, \
+             1ms to 1m. Nacos clients expect 10s.";
+    }
+    Naming {
+        "probe_networks" "probe-networks" "QUORATE_PROBE_NETWORKS" "NETWORK,..." "depends on auth"
+            "Networks in which persistent instances are health-checked, such as 10.0.0.0/8. Other \
+             instances keep the health status that they were registered with. By default, all \
+             addresses are checked. If access control is enforced and the node listens on a \
+             non-loopback address, the default excludes the node's own and link-local addresses.";
+        "max_metadata" "max-metadata" "QUORATE_MAX_METADATA" "COUNT" "0"
+            "Maximum total length of an instance's metadata keys and values, in characters. With \
+             0, the limit is 1024 over HTTP, as in Nacos, and 16384 over gRPC, which Dubbo \
+             providers need."
+            nacos "nacos.naming.service.metadata.length";
+        "push_merge_window" "push-merge-window" "QUORATE_PUSH_MERGE_WINDOW" "DURATION" "100ms"
+            "Time after a push during which further changes to the service are batched, 1ms to \
+             1m. The first change is pushed immediately, whereas Nacos waits 500ms before every \
+             push."
+            nacos "nacos.naming.push.pushTaskDelay";
+        "held_back_percent" "held-back-percent" "QUORATE_HELD_BACK_PERCENT" "PERCENT" "50"
+            "Threshold that protects a service when a node fails, 0 to 100. Instances registered \
+             through that node are removed after 45s unless their clients reconnect. If they \
+             exceed this percentage of the service, a network fault is more likely, so they are \
+             kept for 3 minutes and counted in quorate_naming_held_back. 100 disables the \
+             protection.";
+    }
+    Compatibility {
+        "context_path" "context-path" "QUORATE_CONTEXT_PATH" "PATH" "/nacos"
+            "Path prefix of the Nacos HTTP API, or / for none. It must match the clients' \
+             contextPath. It does not apply to /quorate, /metrics and /v3/console."
+            nacos "nacos.server.contextPath";
+        "param_check" "param-check" "QUORATE_PARAM_CHECK" "" "true"
+            "Allow only ASCII letters and digits in data IDs and groups, besides _ - . and the \
+             colon. Set it to false on every node to accept other letters, such as Chinese \
+             characters. All other parameter checks always apply."
+            nacos "nacos.core.param.check.enabled";
+        "compatibility_console" "compatibility-console" "QUORATE_COMPATIBILITY_CONSOLE" "" "true"
+            "Serve the v1 and v2 console routes, such as search, beta, clone, history and \
+             namespaces. With false they return status 410, as Nacos 3 does by default."
+            nacos "nacos.core.api.compatibility.console.enabled";
+        "compatibility_admin" "compatibility-admin" "QUORATE_COMPATIBILITY_ADMIN" "" "true"
+            "Serve the v1 and v2 admin routes, such as v2 configurations, capacity and ops. With \
+             false they return status 410, as Nacos 3 does by default."
+            nacos "nacos.core.api.compatibility.admin.enabled";
+    }
+    Raft {
+        "raft_heartbeat" "raft-heartbeat" "QUORATE_RAFT_HEARTBEAT" "DURATION" "100ms"
+            "Interval between the leader's heartbeats, 10ms to 10s. Use the same Raft timeouts on \
+             every node.";
+        "raft_election_min" "raft-election-min" "QUORATE_RAFT_ELECTION_MIN" "DURATION" "400ms"
+            "Minimum election timeout, greater than raft_heartbeat. A follower starts an election \
+             after raft_election_max plus a random timeout between the minimum and the maximum. \
+             With the defaults, a failed leader is replaced after 1.2s to 1.6s."
+            nacos "nacos.core.protocol.raft.data.election_timeout_ms";
+        "raft_election_max" "raft-election-max" "QUORATE_RAFT_ELECTION_MAX" "DURATION" "800ms"
+            "Maximum election timeout, greater than raft_election_min. The defaults support a \
+             round trip of up to 250ms between nodes; `quorate cluster status` shows it. Above \
+             that, set raft_election_min to 2 times, raft_election_max to 4 times and \
+             proposal_deadline to at least 15 times the round trip.";
+        "snapshot_every_bytes" "snapshot-every-bytes" "QUORATE_SNAPSHOT_EVERY_BYTES" "SIZE"
+            "256MiB"
+            "Log growth that triggers a snapshot. A smaller value shortens startup and saves disk \
+             space, but each snapshot writes the whole state.";
+        "snapshot_every_seconds" "snapshot-every-seconds" "QUORATE_SNAPSHOT_EVERY_SECONDS" "DURATION"
+            "1h"
+            "Interval between snapshots, if anything was written."
+            nacos "nacos.core.protocol.raft.data.snapshot_interval_secs";
+        "raft_log_keep_bytes" "raft-log-keep-bytes" "QUORATE_RAFT_LOG_KEEP_BYTES" "SIZE" "64MiB"
+            "Size of the log that is retained before the latest snapshot. A follower that is \
+             further behind receives the snapshot instead.";
+        "raft_segment_bytes" "raft-segment-bytes" "QUORATE_RAFT_SEGMENT_BYTES" "SIZE" "64MiB"
+            "Size of one Raft log segment file, 64KiB to 1GiB. Segments are preallocated, and the \
+             log is deleted in whole segments.";
+    }
+}

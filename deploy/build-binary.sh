@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
-# Builds the binary that images and packages have in them, and prints its path: static where that can be done.
+# Builds the release binary for images and packages, and prints its path. The binary is statically
+# linked if the toolchain allows it.
 #
-#   deploy/build-binary.sh        of the files that are here
-#   deploy/build-binary.sh URL    of what is committed in a git repository, by `cargo install --git`
+# `deploy/build-binary.sh` builds the working tree.
+# `deploy/build-binary.sh URL` builds the last commit of a Git repository, with `cargo install
+# --git`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 triple=$(rustc -vV | sed -n 's/^host: //p')
 repository=${1:-}
 
-# build FOLDER [FLAG...]: prints the path of a binary that runs. FOLDER is where cargo builds with those flags.
+# build DIRECTORY [FLAG...]: builds with the given Cargo flags, checks that the binary runs, and
+# prints its path. DIRECTORY is Cargo's output directory for those flags.
 build() {
   local folder=$1 binary=$1/quorate
   shift
@@ -23,11 +26,10 @@ build() {
   printf '%s\n' "$binary"
 }
 
-# Static: one file is all that is needed. The explicit --target keeps the flags away from build scripts and
-# macros; linux_getrandom asks the kernel itself, where else /dev/urandom would be opened, which a scratch
-# image may lack.
+# The explicit --target keeps the static linking flags away from build scripts and macros.
+# linux_getrandom uses the system call instead of /dev/urandom, which a scratch image may lack.
 RUSTFLAGS='-C target-feature=+crt-static --cfg getrandom_backend="linux_getrandom"' \
   build "$target/$triple/release" --target "$triple" || {
-  echo 'build-binary: no static binary here, building a dynamic one' >&2
+  echo 'build-binary: the static build failed; building a dynamic binary' >&2
   build "$target/release"
 }

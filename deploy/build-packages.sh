@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Builds the packages of this checkout, and prints their paths: a tarball with the binary, a .deb with a systemd
-# unit and a user, and the names of the binary's functions, for who looks into a crash.
+# Builds the packages of this checkout and prints their paths: a tarball with the binary, a tarball
+# with debug symbols, and a .deb with a systemd unit and a system user.
 #
-#   deploy/build-packages.sh [FOLDER]
+#   deploy/build-packages.sh [DIRECTORY]
 #
-# FOLDER           where they are written (default target/packages)
-# QUORATE_BINARY   a finished binary to put in, instead of building one
+# DIRECTORY        output directory (default target/packages)
+# QUORATE_BINARY   existing binary to use instead of building one
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-${CARGO_TARGET_DIR:-target}/packages}
@@ -17,7 +17,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$out"
 umask 022
 
-# A debugger finds the names by a sum of their file.
+# The debug link lets a debugger find and verify the symbol file.
 name=quorate-$version-linux-$machine
 mkdir -p "$work/$name"
 objcopy --only-keep-debug "$binary" "$work/quorate.debug"
@@ -29,7 +29,7 @@ tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name.tar.gz" "$na
 tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name-debug.tar.gz" quorate.debug
 printf '%s\n' "$out/$name.tar.gz" "$out/$name-debug.tar.gz"
 
-command -v dpkg-deb >/dev/null || { echo 'build-packages: no dpkg-deb here, so no .deb' >&2; exit 0; }
+command -v dpkg-deb >/dev/null || { echo 'build-packages: dpkg-deb is not installed; skipping the .deb' >&2; exit 0; }
 architecture=$(dpkg --print-architecture)
 deb=$work/deb
 install -D "$work/$name/quorate" "$deb/usr/bin/quorate"
@@ -40,7 +40,7 @@ sed 's|^#data_dir = .*|data_dir = "/var/lib/quorate"|' deploy/quorate.toml >"$de
 install -D -m 644 LICENSE "$deb/usr/share/doc/quorate/copyright"
 install -m 755 deploy/packages/{postinst,prerm,postrm} "$deb/DEBIAN/"
 echo /etc/quorate/quorate.toml >"$deb/DEBIAN/conffiles"
-# A static binary needs nothing of the machine.
+# A static binary does not depend on libc.
 needs=passwd
 ! ldd "$binary" 2>/dev/null | grep -q 'libc\.so' ||
   needs="passwd, libc6 (>= $(objdump -T "$binary" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1 | cut -d _ -f 2))"
@@ -53,8 +53,9 @@ Depends: $needs
 Installed-Size: $(du -sk --exclude=DEBIAN "$deb" | cut -f 1)
 Section: admin
 Priority: optional
-Description: configuration and naming server
- Speaks the protocols of Nacos, so that its clients work unchanged. Three nodes agree on every write.
+Description: Nacos-compatible configuration and service discovery server
+ Quorate implements the Nacos APIs, so existing clients work unchanged.
+ Three nodes form a highly available Raft cluster.
 CONTROL
 dpkg-deb --root-owner-group --build "$deb" "$out/quorate_${version}_$architecture.deb" >/dev/null
 printf '%s\n' "$out/quorate_${version}_$architecture.deb"

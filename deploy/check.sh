@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Tries the image and the compose file with a real engine: one container alone is reached through its
-# port; three nodes come up; what is published at one is read at another and answers a long poll at the
-# third; the leader is stopped, a write goes on, it comes back; in the end all three have the same state.
+# Tests the image and the Compose file with a real container engine. A single container must be
+# reachable on its published port. In the three-node cluster, a publish on one node must be readable
+# on the second and complete a long poll on the third. Writes must continue while the leader is
+# stopped, and all nodes must have the same state after it restarts.
 #
 #   deploy/check.sh
-#   deploy/check.sh --install   where Docker or compose is missing, installs Debian's first; they stay
+#   deploy/check.sh --install   first installs Debian's Docker and Compose if they are missing
 #
-# Prints PASS, or SKIP and why where no engine can be had (exit 0 both), or FAIL and the logs (exit 1).
-# Leaves no container, network or firewall rule: where an engine is installed and does not run, root
-# gets one for the check alone, in a network of its own that ends with it.
+# Prints PASS or SKIP and exits with 0, or prints FAIL with the logs and exits with 1. Leaves no
+# container, network or firewall rule behind. If Docker is installed but not running, root gets a
+# temporary engine in a separate network namespace.
 #
-# QUORATE_BINARY   a finished binary, instead of building one (deploy/build-image.sh)
+# QUORATE_BINARY   existing binary to use instead of building one (deploy/build-image.sh)
 set -uo pipefail
 cd "$(dirname "$0")" || exit
 case "$*" in
@@ -23,7 +24,7 @@ scratch=$(mktemp -d)
 engine_pid=
 alone=
 compose=()
-# Of the administrator, once there is one.
+# Access token of the administrator, set after login.
 token=
 export QUORATE_IMAGE=quorate:check
 
@@ -58,14 +59,14 @@ install_packages() {
     apt-get install -y --no-install-recommends docker.io docker-compose; } >"$scratch/apt.log" 2>&1
 }
 
-engine_answers() { timeout 10 docker info >/dev/null 2>&1; }
+engine_is_running() { timeout 10 docker info >/dev/null 2>&1; }
 
 start_engine() {
-  [ "$(id -u)" = 0 ] || skip 'no engine answers, and only root can start one'
+  [ "$(id -u)" = 0 ] || skip 'Docker is not running, and only root can start it'
   command -v unshare >/dev/null && command -v nsenter >/dev/null && command -v ip >/dev/null ||
-    skip 'no engine answers, and one for the check needs unshare, nsenter and ip'
-  # Everything of its own, so that no other engine of this machine is touched. Its network is one
-  # apart, too, where it may set firewall rules and forwarding as it likes: they end with it.
+    skip 'Docker is not running, and a temporary engine requires unshare, nsenter and ip'
+  # Use separate directories and a separate network namespace, so that the engine's firewall rules
+  # and forwarding settings do not affect the host.
   export DOCKER_HOST="unix://$scratch/docker.sock"
   # shellcheck disable=SC2016 # the inner shell expands it
   unshare --net sh -c 'ip link set lo up && exec dockerd "$@"' dockerd \
@@ -73,7 +74,7 @@ start_engine() {
     --pidfile "$scratch/engine.pid" >"$scratch/engine.log" 2>&1 &
   engine_pid=$!
   for _ in $(seq 60); do
-    engine_answers && return
+    engine_is_running && return
     kill -0 "$engine_pid" 2>/dev/null || break
     sleep 0.5
   done
@@ -84,14 +85,14 @@ have_compose() { docker compose version >/dev/null 2>&1 || command -v docker-com
 
 command -v curl >/dev/null || skip 'no curl'
 if ! command -v docker >/dev/null || ! have_compose ||
-  { ! engine_answers && ! command -v dockerd >/dev/null; }; then
+  { ! engine_is_running && ! command -v dockerd >/dev/null; }; then
   install_packages || true
 fi
 advice=$([ -n "$may_install" ] || echo ' (as root, --install installs it)')
 command -v docker >/dev/null || skip "no docker command$advice"
 have_compose || skip "no compose tool$advice"
-if ! engine_answers; then
-  command -v dockerd >/dev/null || skip "no engine answers, and there is none to start$advice"
+if ! engine_is_running; then
+  command -v dockerd >/dev/null || skip "Docker is not running, and dockerd is not installed$advice"
   start_engine
 fi
 step "engine $(docker version --format '{{.Server.Version}}')"
@@ -103,7 +104,7 @@ compose+=(--project-name "$project" --file compose.yaml)
 
 address() { "${compose[@]}" port "node-$1" 8848; }
 container() { "${compose[@]}" ps -q "node-$1"; }
-# Published ports are on the loopback of the engine's network.
+# Ports are published on the loopback interface of the engine's network namespace.
 nacos() {
   if [ -n "$engine_pid" ]; then set -- nsenter --target "$engine_pid" --net curl "$@"; else set -- curl "$@"; fi
   "$@" -sS --max-time "${limit:-15}" -H "accessToken: $token"
@@ -111,13 +112,13 @@ nacos() {
 state_of() { nacos "http://$(address "$1")/nacos/v1/ns/raft/state"; }
 field() { grep -o "\"$1\":[^,}]*" | head -n 1 | cut -d: -f2- | tr -d '"'; }
 
-# Runs a command until it succeeds, for so many seconds.
+# Retries a command until it succeeds or the given number of seconds has passed.
 within() {
   local seconds=$1 end
   shift
   end=$((SECONDS + seconds))
   until "$@" >"$scratch/last" 2>&1; do
-    [ "$SECONDS" -lt "$end" ] || { echo "last answer: $(tail -c 300 "$scratch/last")"; return 1; }
+    [ "$SECONDS" -lt "$end" ] || { echo "last response: $(tail -c 300 "$scratch/last")"; return 1; }
     sleep 0.3
   done
 }
@@ -156,10 +157,10 @@ agree() {
 alone=$(docker run --detach --publish 127.0.0.1::8848 "$QUORATE_IMAGE") || fail 'the image does not run'
 alone_at=$(docker port "$alone" 8848 | head -n 1)
 serves_alone() { nacos --fail "http://$alone_at/nacos/v1/console/health/readiness"; }
-within 30 serves_alone || fail "one container is not reached through its port: $(docker logs "$alone" 2>&1 | tail -n 5)"
+within 30 serves_alone || fail "the container is unreachable on its published port: $(docker logs "$alone" 2>&1 | tail -n 5)"
 step 'one container alone is reached through its port'
 
-# Free ports, so that a running node or another check is not in the way.
+# Use free ports to avoid conflicts with a running node or another check.
 export NODE_1_HTTP=0 NODE_2_HTTP=0 NODE_3_HTTP=0 NODE_1_GRPC=0 NODE_2_GRPC=0 NODE_3_GRPC=0
 "${compose[@]}" up -d >"$scratch/up.log" 2>&1 || fail "compose up: $(tail -n 3 "$scratch/up.log")"
 for node in 1 2 3; do within 60 healthy "$node" || fail "node-$node does not become healthy"; done
@@ -170,15 +171,15 @@ log_in() {
     --data-urlencode "password@first-password" | grep -o '"accessToken":"[^"]*"' | cut -d '"' -f 4)
   [ -n "$token" ] && [ "$token" != AUTH_DISABLED ]
 }
-strangers=$(nacos -o /dev/null -w '%{http_code}' "http://$(address 1)/nacos/v1/cs/configs?dataId=a&group=b")
-[ "$strangers" = 403 ] || fail "whoever is not known is answered $strangers"
+anonymous_status=$(nacos -o /dev/null -w '%{http_code}' "http://$(address 1)/nacos/v1/cs/configs?dataId=a&group=b")
+[ "$anonymous_status" = 403 ] || fail "an anonymous request got status $anonymous_status"
 within 20 log_in || fail 'the first administrator cannot log in'
-step 'nobody is let in but the administrator of deploy/first-password'
+step 'anonymous requests are denied, and the first administrator can log in'
 
 user=$(docker inspect --format '{{.Config.User}}' "$(container 1)")
 [ "$user" = 65532:65532 ] || fail "the node runs as $user"
 docker exec "$(container 1)" /quorate health --http node-2:8848 2>"$scratch/name" ||
-  fail "node-1 does not find node-2 by name: $(cat "$scratch/name")"
+  fail "node-1 cannot resolve node-2: $(cat "$scratch/name")"
 if docker exec "$(container 1)" /quorate health --http nowhere.invalid:8848 2>/dev/null; then
   fail 'a name that does not exist resolves'
 fi
@@ -194,13 +195,13 @@ poll=$!
 sleep 1 # The poll has to be held before the change; it would answer all the same if it were not.
 started=$SECONDS
 within 10 publish 2 second=2 || fail 'publish at node-2'
-wait "$poll" || fail 'the long poll at node-3 broke off'
+wait "$poll" || fail 'the long poll at node-3 failed'
 [ $((SECONDS - started)) -le 5 ] || fail "the long poll took $((SECONDS - started)) s"
 grep -q 'check.properties%02DEFAULT_GROUP%01' "$scratch/poll" ||
-  fail "the long poll answered '$(cat "$scratch/poll")'"
+  fail "the long poll returned '$(cat "$scratch/poll")'"
 step 'a long poll at node-3 was answered by a publish at node-2'
 
-old=$(leader 1 2 3) || fail 'nobody leads'
+old=$(leader 1 2 3) || fail 'no leader'
 others=$(echo 1 2 3 | tr -d "$old")
 stopped=$(container "$old")
 "${compose[@]}" stop "node-$old" >/dev/null 2>&1 || fail "stop node-$old"
@@ -213,7 +214,7 @@ step "node-$old led and was stopped; a write went on"
 
 "${compose[@]}" start "node-$old" >/dev/null 2>&1 || fail "start node-$old"
 within 60 healthy "$old" || fail "node-$old does not come back"
-within 20 reads "$old" third=3 || fail "node-$old lacks what was written without it"
+within 20 reads "$old" third=3 || fail "node-$old is missing the write that was made while it was down"
 within 20 agree || fail 'the states differ'
 step "$(tail -n 1 "$scratch/last")"
 echo 'PASS deploy'

@@ -10,13 +10,14 @@
 set -uo pipefail
 cd "$(dirname "$0")" || exit 1
 . ./tools.sh
-# 1.27 is the first that deletes the volume claims of pods scaled away without a feature gate.
+# Kubernetes 1.27 is the first version that deletes volume claims on scale-down without a feature
+# gate.
 readonly APIS=(1.27 1.37)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 passed=0 failed=0 skipped=0
 
-# check WHAT COMMAND...: runs it; its output is shown when it fails.
+# check NAME COMMAND...: runs the command and prints its output if it fails.
 check() {
   local what=$1
   shift
@@ -39,7 +40,7 @@ end() {
 
 python=$(python_with_schemas) || { skip "schemas: $python"; end; }
 
-# Strict: a misspelt field is an error, too. `--quiet` would hide which resources were looked at.
+# Strict mode rejects unknown fields. `--quiet` would hide which resources were validated.
 valid() {
   local api=$1
   shift
@@ -51,19 +52,19 @@ refused() {
   if "$@" >"$scratch/refused" 2>&1; then echo 'it was accepted'; return 1; fi
   grep -q -e "$pattern" "$scratch/refused" || { cat "$scratch/refused"; return 1; }
 }
-# The schemas have teeth: one misspelt field in an otherwise good file.
-misspelt() {
-  sed 's/podManagementPolicy/podManagmentPolicy/' quorate.yaml >"$scratch/misspelt.yaml"
-  refused podManagmentPolicy valid "${APIS[0]}" "$scratch/misspelt.yaml"
+# Proves that validation can fail, using one misspelled field in a valid file.
+misspelled() {
+  sed 's/podManagementPolicy/podManagmentPolicy/' quorate.yaml >"$scratch/misspelled.yaml"
+  refused podManagmentPolicy valid "${APIS[0]}" "$scratch/misspelled.yaml"
 }
 
 for api in "${APIS[@]}"; do
   check "plain manifests, API $api" valid "$api" quorate.yaml network-policy.yaml
 done
-check 'a misspelt field is found' misspelt
+check 'a misspelled field is found' misspelled
 
-# One pod is missing for a while and another one has the newest template: what is old goes one by one, and nothing
-# while the missing one is away.
+# Runs restart.sh against a fake kubectl. Outdated pods must be replaced one at a time, and none
+# while another pod is unavailable.
 restarts() {
   local state=$scratch/pods want=$1
   shift
@@ -80,7 +81,7 @@ pods() {
   done | paste -sd , | sed 's/.*/{&}/'
 }
 check 'restart.sh: one by one' restarts 'quorate-2 quorate-1 quorate-0' < <(pods old:0 old:0 old:0)
-check 'restart.sh: only what is old' restarts 'quorate-2 quorate-0' < <(pods old:0 new:0 old:0)
+check 'restart.sh: only outdated pods' restarts 'quorate-2 quorate-0' < <(pods old:0 new:0 old:0)
 check 'restart.sh: all of them' restarts 'quorate-2 quorate-1 quorate-0' --all < <(pods new:0 new:0 new:0)
 check 'restart.sh: waits for a pod that is missing' restarts 'quorate-2 quorate-1' < <(pods new:40 old:0 old:0)
 
@@ -88,7 +89,7 @@ helm=$(helm_command) || { skip "chart: $helm"; end; }
 echo "helm $("$helm" version --short)"
 readonly SECRET=(--set clusterSecret.existingSecret=quorate-cluster)
 
-# A helm that was built here takes itself for one of an old cluster.
+# Helm built from source assumes an old Kubernetes version by default.
 readonly CLUSTER=(--kube-version "${APIS[0]}")
 
 # render NAME [HELM ARGUMENTS]: into $scratch/NAME.yaml.
@@ -132,10 +133,10 @@ priorityClassName: important
 VALUES
 check 'chart: every value set' renders all --values "$scratch/values.yaml"
 check 'chart: a number stays a whole number' contains '^    max_held_polls = 200000$' all
-check 'chart: founders stay three of five' \
+check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all
 check 'chart: the job removes 6 and 5 of seven' contains '- quorate-5.quorate-peers:7848$' all
-check 'chart: the job leaves what stays' lacks '- quorate-4.quorate-peers:7848$' all
+check 'chart: the job keeps the remaining members' lacks '- quorate-4.quorate-peers:7848$' all
 release=blue
 check 'chart: under another name' renders other "${SECRET[@]}"
 release=quorate
@@ -147,13 +148,13 @@ no_fixed_names() {
 }
 check 'chart: no name of another release in it' no_fixed_names
 
-must_refuse() { check "chart: refuses $1" refused "$2" render refused "${@:3}"; }
+must_refuse() { check "chart: rejects $1" refused "$2" render refused "${@:3}"; }
 must_refuse 'no secret' 'clusterSecret: required'
 must_refuse 'two secrets' 'not both' "${SECRET[@]}" --set clusterSecret.value=0123456789abcdef
 must_refuse 'a short secret' 'clusterSecret.value' --set clusterSecret.value=short
 must_refuse 'two replicas' 'replicas' "${SECRET[@]}" --set replicas=2
 must_refuse 'nine replicas' 'replicas' "${SECRET[@]}" --set replicas=9
-# Helm names the place wrongly, but the property.
+# Helm reports the wrong path for this error, so match only the property name.
 must_refuse 'a setting that the chart gives' "'peers'" "${SECRET[@]}" --set settings.peers=a:1
 must_refuse 'an unknown value' 'replica' "${SECRET[@]}" --set replica=3
 release=$(printf 'a%.0s' {1..45})

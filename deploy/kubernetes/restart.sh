@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Replaces the pods one by one, for a new image or new settings: each once all the others are there.
+# Performs a rolling restart to apply a new image or new settings. Replaces each pod only while all
+# other pods are available.
 #
 #   deploy/kubernetes/restart.sh [--all] [--namespace NAMESPACE] [STATEFULSET]     default: quorate
 #
-# Pods that have the StatefulSet's newest template are left alone; --all replaces them, too (for new
-# settings of the plain manifests, or another secret). It waits for a pod that is missing, as long as
-# that takes, and can be broken off and run again.
+# Skips pods that already have the StatefulSet's latest template. Use --all to replace them too, for
+# example after changing the settings in the plain manifests or a secret. The script waits
+# indefinitely for an unavailable pod. You can interrupt it and run it again.
 #
-# Pods are evicted, not deleted: the PodDisruptionBudget refuses it while another one is missing.
-# Kubernetes itself would not ask (docs/deployment/kubernetes.md, "Upgrade or restart").
+# Pods are evicted rather than deleted, so the PodDisruptionBudget protects the quorum. A
+# RollingUpdate would ignore it (docs/deployment/kubernetes.md, "Upgrade or restart").
 #
-# KUBECTL   the command, with its flags; default: kubectl
+# KUBECTL   kubectl command and flags; default: kubectl
 set -euo pipefail
 
 all=false namespace=() set=quorate
@@ -26,18 +27,18 @@ done
 read -ra kubectl <<<"${KUBECTL:-kubectl}"
 PAUSE=${PAUSE:-2}
 
-# An empty list is no list to old shells.
-ask() { "${kubectl[@]}" ${namespace[@]+"${namespace[@]}"} "$@"; }
-field() { ask get "$1" "$2" --output "jsonpath={$3}"; }
+# Older Bash versions treat an empty array as unset.
+kube() { "${kubectl[@]}" ${namespace[@]+"${namespace[@]}"} "$@"; }
+field() { kube get "$1" "$2" --output "jsonpath={$3}"; }
 say() { echo "$(date +%T) $*"; }
 
-# until_true WHAT COMMAND...: says once what it waits for.
+# until_true DESCRIPTION COMMAND...: retries the command, and logs once that it is waiting.
 until_true() {
-  local what=$1 is_said=false
+  local what=$1 is_logged=false
   shift
   until "$@"; do
-    $is_said || say "waiting for $what"
-    is_said=true
+    $is_logged || say "waiting for $what"
+    is_logged=true
     sleep "$PAUSE"
   done
 }
@@ -50,10 +51,10 @@ replicas=$(field statefulset "$set" .spec.replicas)
 newest=$(field statefulset "$set" .status.updateRevision)
 space=$(field statefulset "$set" .metadata.namespace)
 
-# Ready for as long as names are kept (minReadySeconds).
+# A pod is available after minReadySeconds, which covers the time that DNS records are cached.
 all_available() { [ "$(field statefulset "$set" .status.availableReplicas)" = "$replicas" ]; }
 is_ready() { [ "$(field pod "$1" '.status.conditions[?(@.type=="Ready")].status')" = True ]; }
-# Only that others are missing is waited out.
+# Retries only if the disruption budget blocks the eviction. Any other error is fatal.
 evict() {
   local why
   if why=$(evicted "$1" 2>&1); then return; fi
@@ -64,7 +65,7 @@ evict() {
 }
 evicted() {
   printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s","namespace":"%s"}}' "$1" "$space" |
-    ask create --raw "/api/v1/namespaces/$space/pods/$1/eviction" --filename - >/dev/null
+    kube create --raw "/api/v1/namespaces/$space/pods/$1/eviction" --filename - >/dev/null
 }
 is_another() { local now; now=$(field pod "$1" .metadata.uid 2>/dev/null) && [ -n "$now" ] && [ "$now" != "$2" ]; }
 
@@ -72,10 +73,10 @@ replace() {
   local pod=$1 before
   before=$(field pod "$pod" .metadata.uid)
   if [ "$(field statefulset "$set" .status.readyReplicas)" -gt 0 ] 2>/dev/null; then
-    until_true "leave to take $pod away" evict "$pod"
+    until_true "permission to evict $pod" evict "$pod"
   else
-    # Where none serves there is nothing to keep, and no leave would ever come.
-    ask delete pod "$pod" --wait=false >/dev/null
+    # With no ready pod there is no quorum to protect, and the eviction would never be allowed.
+    kube delete pod "$pod" --wait=false >/dev/null
   fi
   say "replacing $pod"
   until_true "the new $pod" is_another "$pod" "$before"
@@ -85,7 +86,7 @@ old=()
 for ((number = replicas - 1; number >= 0; number--)); do
   pod=$set-$number
   if ! $all && [ "$(field pod "$pod" '.metadata.labels.controller-revision-hash')" = "$newest" ]; then continue; fi
-  # One that does not serve costs nothing, and may be waiting for what is new.
+  # Replace an unready pod first: it serves no clients, and may need the new template to start.
   if is_ready "$pod"; then old+=("$pod"); else replace "$pod"; fi
 done
 for pod in ${old[@]+"${old[@]}"}; do
@@ -93,4 +94,4 @@ for pod in ${old[@]+"${old[@]}"}; do
   replace "$pod"
 done
 until_true "all $replicas pods" all_available
-say "all $replicas pods of $set are new"
+say "all $replicas pods of $set are up to date"

@@ -1,13 +1,13 @@
-# Sourced by check.sh and by tests/pods/run: tools that the machine may lack, each fetched once by
-# its registry's own client into a folder that is no part of the checkout's files.
+# Installs missing tools outside the source tree, each with its own package manager. Sourced by
+# check.sh and tests/pods/run.
 #
-# CARGO_TARGET_DIR   the folder is ci-tools/kubernetes in it (default: target)
+# The tools are stored in ci-tools/kubernetes under CARGO_TARGET_DIR (default: target).
 
 tools=${CARGO_TARGET_DIR:-$(git -C "$(dirname "${BASH_SOURCE[0]}")" rev-parse --show-toplevel)/target}
 tools=$tools/ci-tools/kubernetes
 mkdir -p "$tools"
 
-# A Python with the schemas of the Kubernetes API and a YAML reader. Prints its path, or why not.
+# Prints the path of a Python that has the Kubernetes API schemas and a YAML parser, or an error.
 python_with_schemas() {
   local version=1.37.0 python=$tools/python/bin/python
   if ! "$python" -c 'import kubernetes_validate, yaml' 2>/dev/null; then
@@ -20,7 +20,8 @@ python_with_schemas() {
   echo "$python"
 }
 
-# Helm, when there is none: ready-made, or else from its sources in a few minutes. Prints its path, or why not.
+# Prints the path of Helm, or an error. If Helm is missing, installs a package or builds it from
+# source.
 helm_command() {
   local version=v3.22.0 helm
   helm=$(command -v helm) && { echo "$helm"; return; }

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the packages and tries what is in them, without installing anything on this machine.
+# Builds the packages and tests their contents without installing them on this machine.
 #
 #   deploy/packages/check.sh
 #
-# QUORATE_BINARY   a finished binary to put in, instead of building one (deploy/build-packages.sh)
+# QUORATE_BINARY   existing binary to use instead of building one (deploy/build-packages.sh)
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
@@ -19,9 +19,9 @@ mkdir "$work/tar"
 tar -C "$work/tar" --strip-components 1 -xzf "$(ls "$work"/out/*64.tar.gz)"
 "$work/tar/quorate" --version || fail 'the binary of the tarball does not run'
 names=$(readelf -p .gnu_debuglink "$work/tar/quorate")
-[[ $names == *quorate.debug* ]] || fail 'the binary does not say where its names are'
+[[ $names == *quorate.debug* ]] || fail 'the binary has no debug link'
 if ! command -v dpkg-deb >/dev/null; then
-  echo 'packages: the tarball is well; no dpkg-deb here for the .deb'
+  echo 'packages: the tarball passed; the .deb was skipped because dpkg-deb is not installed'
   exit
 fi
 
@@ -30,11 +30,11 @@ dpkg-deb -x "$work"/out/quorate_*.deb "$root"
 dpkg-deb -e "$work"/out/quorate_*.deb "$work/control"
 for script in postinst prerm postrm; do sh -n "$work/control/$script"; done
 if command -v systemd-analyze >/dev/null; then
-  # It looks for the program at its place: here that is below another root.
+  # systemd-analyze checks that the binary exists, so point the unit at the extracted package.
   sed "s|/usr/bin/quorate|$root/usr/bin/quorate|" "$root/usr/lib/systemd/system/quorate.service" >"$work/quorate.service"
   complaints=$(systemd-analyze verify --recursive-errors=no "$work/quorate.service" 2>&1) || fail "$complaints"
 fi
-# With the settings that the package brings, but for its folder and its port.
+# Use the packaged settings, except for the data directory and the port.
 "$root/usr/bin/quorate" serve --config "$root/etc/quorate/quorate.toml" --data-dir "$work/data" \
   --http-listen 127.0.0.1:0 --grpc-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 >"$work/log" 2>&1 &
 node=$!
@@ -44,8 +44,8 @@ for ((tried = 0; tried < 100; tried++)); do
   sleep 0.1
 done
 "$root/usr/bin/quorate" health --data-dir "$work/data" || fail "$(cat "$work/log")"
-# In a container neither is possible.
+# The systemd test needs root and namespaces, which a container may not provide.
 if [ "$(stat -f -c %T /)" != overlayfs ] && [ -x /lib/systemd/systemd ] && unshare --mount --pid --fork true; then
   deploy/packages/systemd.sh "$work"/out/quorate_*.deb
 fi
-echo 'packages: the tarball and the .deb are well'
+echo 'packages: the tarball and the .deb passed'

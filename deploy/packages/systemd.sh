@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the .deb and runs its service under a real systemd, in namespaces of its own: of the machine's files it
-# sees a layer that is thrown away. Needs root, systemd and util-linux.
+# Installs the .deb and runs its service under a real systemd, in separate namespaces and on a
+# temporary overlay of the root file system. Requires root, systemd and util-linux.
 #
 #   deploy/packages/systemd.sh FILE.deb
 set -euo pipefail
@@ -26,14 +26,14 @@ inner() {
     touch "$root/dev/$name"
     mount --bind "/dev/$name" "$root/dev/$name"
   done
-  # Units with devices of their own look for these.
+  # Units with PrivateDevices expect these paths.
   mkdir "$root"/dev/{pts,shm}
   mount -t devpts -o newinstance,ptmxmode=0666 devpts "$root/dev/pts"
   ln -s pts/ptmx "$root/dev/ptmx"
   ip link set lo up
   cp "$deb" "$root/quorate.deb"
   chroot "$root" dpkg --install /quorate.deb
-  # Nothing of the machine's own is started.
+  # Do not start any of the host's services.
   rm -rf "$root"/etc/systemd/system/*.wants
   for name in systemd-{udevd,udev-trigger,modules-load,timesyncd,random-seed,sysctl,journal-flush}; do
     ln -sf /dev/null "$root/etc/systemd/system/$name.service"
@@ -42,7 +42,7 @@ inner() {
   mkdir old
   pivot_root . old
   umount -l /old
-  # It may not change the clock, the kernel or the machine's devices.
+  # Drop the capabilities to change the host's clock, kernel and devices.
   exec setpriv --bounding-set -sys_time,-sys_boot,-sys_module,-sys_rawio env -i PATH="$PATH" container=other \
     /lib/systemd/systemd --system --unit=basic.target --show-status=no
 }
@@ -60,18 +60,18 @@ within() { nsenter --target "$init" --mount --pid --uts --ipc --net --cgroup "$@
 for ((tried = 0; tried < 300; tried++)); do
   init=$(pgrep --parent "$outer" || true)
   [ -n "$init" ] && within systemctl is-system-running >/dev/null 2>&1 && break
-  kill -0 "$outer" 2>/dev/null || fail 'it did not start'
+  kill -0 "$outer" 2>/dev/null || fail 'systemd did not start'
   sleep 0.1
 done
 
-# It returns when the node has said that it serves.
+# The command returns when the node has reported readiness.
 within timeout 60 systemctl enable --now quorate || fail "$(within journalctl --no-pager -u quorate)"
-within systemctl show --property StatusText quorate | grep -q =serves || fail 'the node does not say how it is'
+within systemctl show --property StatusText quorate | grep -q =serves || fail 'the node does not report its status'
 within quorate health --data-dir /var/lib/quorate || fail 'the node does not serve'
-[ "$(within stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail 'others can read what is stored'
-# An upgrade restarts it, a removal ends it, and what is stored stays.
+[ "$(within stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail 'the data directory is readable by other users'
+# An upgrade restarts the node. Removal stops it and keeps its data.
 before=$(within systemctl show --property MainPID quorate)
-within dpkg --install /quorate.deb >/dev/null || fail 'it cannot be installed over itself'
+within dpkg --install /quorate.deb >/dev/null || fail 'the package cannot be reinstalled'
 [ "$(within systemctl show --property MainPID quorate)" != "$before" ] || fail 'an upgrade leaves the old node running'
 # An upgrade finishes even if the node cannot become ready. Nothing listens at these peers.
 within systemctl stop quorate
@@ -84,7 +84,7 @@ within systemctl start --no-block quorate
 sleep 2
 output=$(within timeout 120 dpkg --install /quorate.deb 2>&1) || fail "an upgrade without a quorum blocks: $output"
 [[ $output == *'is not ready after'* ]] || fail "an upgrade without a quorum prints no warning: $output"
-within dpkg --remove quorate >/dev/null || fail 'it cannot be removed'
+within dpkg --remove quorate >/dev/null || fail 'the package cannot be removed'
 ! within systemctl is-active --quiet quorate || fail 'a removed node runs'
-within test -e /var/lib/quorate/node.json || fail 'what was stored is gone'
-echo 'systemd: the service starts, is upgraded, and ends'
+within test -e /var/lib/quorate/node.json || fail 'removal deleted the data'
+echo 'systemd: the service passed the start, upgrade and removal tests'

@@ -1,10 +1,10 @@
-# What `promtool test rules` tries: a cluster that is well raises no alert, and each alert is raised by
-# what it is for, no sooner than it should be.
+# Tests for `promtool test rules`: a healthy cluster fires no alert, and each alert fires for its
+# own condition and not earlier than intended.
 rule_files: [alerts.yaml]
 evaluation_interval: 15s
 
 tests:
-  - name: a cluster that is well, its leader replaced after five minutes
+  - name: healthy cluster with a leader change after five minutes
     interval: 15s
     input_series:
       - {series: 'up{job="quorate", instance="a"}', values: 1x80}

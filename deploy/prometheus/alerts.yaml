@@ -1,5 +1,4 @@
-# Alert rules for Prometheus, for its setting rule_files. They take each job whose name has "quorate"
-# in it for one cluster:
+# Prometheus alert rules. Each scrape job whose name contains "quorate" is treated as one cluster:
 #
 #   scrape_configs:
 #     - job_name: quorate
@@ -15,50 +14,50 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: Start it again. The cluster takes writes as long as a majority is up.
+          summary: "{{ $labels.instance }} is unreachable"
+          description: Restart the node. The cluster accepts writes while it has a quorum.
 
       - alert: QuorateNoLeader
         expr: max by (job) (quorate_raft_is_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no node leads, and writes are refused"
-          description: Bring back a majority of the voters. Reads and polls go on.
+          summary: "{{ $labels.job }} has no leader, so writes fail"
+          description: Restore a majority of the voters. Reads and long polls still work.
 
       - alert: QuorateSeveralLeaders
         expr: sum by (job) (quorate_raft_is_leader) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} nodes lead"
+          summary: "{{ $labels.job }} has {{ $value }} leaders"
           description: >-
-            They are clusters of their own, and each takes writes that the others do not have.
-            Compare what `quorate cluster status` says at each.
+            The nodes form separate clusters, and their data is diverging.
+            Compare the output of `quorate cluster status` on each node.
 
       - alert: QuorateNotReady
         expr: quorate_ready == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader or is far behind"
-          description: Its log says what it waits for.
+          summary: "{{ $labels.instance }} is not ready"
+          description: The node has no leader or is far behind. Check its log for the cause.
 
       - alert: QuorateProblem
         expr: quorate_problems > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} knows of {{ $value }} states that somebody must act on"
-          description: "`quorate cluster status` and the node's log say what is wrong and what to do."
+          summary: "{{ $labels.instance }} has {{ $value }} active alarms"
+          description: Run `quorate cluster status` to see each alarm and the recommended action.
 
       - alert: QuorateApplyBehind
         expr: quorate_raft_commit_index - quorate_raft_applied_index > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} committed writes still to apply"
-          description: Its processor or memory is short. What it reads is old by as much.
+          summary: "{{ $labels.instance }} has {{ $value }} committed log entries that are not applied"
+          description: Reads from this node are stale. Check its CPU and memory usage.
 
       - alert: QuorateSlowDisk
         expr: >-
@@ -67,31 +66,31 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for its disk"
-          description: Each write waits for the fsync of a majority. Give the log a disk of its own.
+          summary: "{{ $labels.instance }} has a p99 fsync latency of {{ $value | humanizeDuration }}"
+          description: Every write waits for a majority to fsync. Use a faster or dedicated disk.
 
       - alert: QuorateDiskFull
         expr: quorate_log_full > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no room for its log"
-          description: Make room on the disk of its data directory.
+          summary: "{{ $labels.instance }} has no disk space for the Raft log"
+          description: Free up space on the volume of the data directory.
 
       - alert: QuorateStoreSuspended
         expr: quorate_disk_suspended > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its store"
-          description: Nothing is lost, but the next start takes longer. Its log says why.
+          summary: "{{ $labels.instance }} cannot write to its store"
+          description: No data is lost, but the next startup will be slower. Check the node's log.
 
       - alert: QuorateUnavailable
         expr: sum by (job, instance) (rate(quorate_requests_total{answer="Unavailable"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers requests with 503"
-          description: No majority confirms writes, or a limit of clients is reached.
+          summary: "{{ $labels.instance }} is returning status 503"
+          description: The cluster has no quorum, or the node has reached a client limit.
 
       - alert: QuorateClientsTurnedAway
         expr: >-
@@ -99,36 +98,36 @@ groups:
           + increase(quorate_grpc_connections_refused_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no room for more connections"
-          description: Raise the hard limit of open files, or max_grpc_connections.
+          summary: "{{ $labels.instance }} is rejecting new connections"
+          description: Raise the hard open-file limit or max_grpc_connections.
 
       - alert: QuorateInstancesHeldBack
         expr: quorate_naming_held_back > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} still lists {{ $value }} instances of a lost node"
-          description: They go after 3 minutes unless their clients come back. See held_back_percent.
+          summary: "{{ $labels.instance }} still lists {{ $value }} instances that registered through a failed node"
+          description: They are removed after 3 minutes unless their clients reconnect. See held_back_percent.
 
       - alert: QuorateWrongSecret
         expr: increase(quorate_peer_calls_refused_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses calls of another node, whose secret is wrong"
+          summary: "{{ $labels.instance }} is rejecting peer requests with a wrong cluster secret"
           description: >-
-            Give all nodes the same cluster_secret_file, and certificates of one peer_ca_file if they
-            have some, and start them again.
+            Use the same cluster_secret_file on all nodes and restart them. If the nodes use
+            certificates, check that peer_ca_file trusts all of them.
 
       - alert: QuorateCertificateEnds
         expr: quorate_certificate_expires_timestamp_seconds - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: a certificate of {{ $labels.setting }} ends in {{ $value | humanizeDuration }}"
-          description: Renew the file. Those of ports are taken over without a restart.
+          summary: "{{ $labels.instance }}: a certificate in {{ $labels.setting }} expires in {{ $value | humanizeDuration }}"
+          description: Renew the certificate. Server and peer certificates are reloaded without a restart.
 
       - alert: QuoratePanic
         expr: increase(quorate_http_panics_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} ended a request in a panic"
-          description: Its log has the place. Report it.
+          summary: "{{ $labels.instance }} panicked while handling a request"
+          description: Report the bug, with the panic message from the node's log.

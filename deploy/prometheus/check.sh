@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Checks the alert rules with Prometheus's own tool: their syntax, and that each is raised by what it
-# is for (alerts.test.yaml). That their metrics exist is a test of tests/tidy.rs.
+# Checks the syntax of the alert rules and runs alerts.test.yaml with promtool. tests/tidy.rs checks
+# that the metrics in the rules exist.
 #
 #   deploy/prometheus/check.sh
 #
-# Without promtool it takes the one of Debian's package (19 MB), into a folder that is no part of the
-# checkout's files; nothing is installed. Exit code 77 where that cannot be had.
+# If promtool is missing, extracts it from Debian's package (19 MB) without installing it. Exits
+# with 77 if the package cannot be downloaded.
 #
-# CARGO_TARGET_DIR   the folder is ci-tools/prometheus in it (default: target)
+# The tool is stored in ci-tools/prometheus under CARGO_TARGET_DIR (default: target).
 set -euo pipefail
 cd "$(dirname "$0")"
 tools=${CARGO_TARGET_DIR:-$(git rev-parse --show-toplevel)/target}/ci-tools/prometheus
@@ -24,7 +24,7 @@ fetch() {
 
 promtool=$(command -v promtool) || promtool=$tools/promtool
 if [ ! -x "$promtool" ] && ! (fetch) >"$tools/fetch.log" 2>&1; then
-  echo "no promtool, and none to be had: $(tail -n 1 "$tools/fetch.log")"
+  echo "promtool is missing and cannot be downloaded: $(tail -n 1 "$tools/fetch.log")"
   exit 77
 fi
 "$promtool" check rules alerts.yaml

@@ -84,6 +84,7 @@ struct Ports {
 /// # Errors
 /// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(config: Config) -> anyhow::Result<NodeEnd> {
+    crate::parameters::set_ascii_names_only(config.limits.param_check);
     let room = sockets::room(sockets::raise_file_limit(), segments(&config.raft));
     let connections = room.for_clients();
     data_dir::prepare(&config)?;

@@ -219,11 +219,11 @@ impl Reader {
         let listed: Vec<_> = peers.iter().map(ToString::to_string).collect();
         let listed = listed.join(",");
         let reason = format!(
-            "this node's peer address {advertise} is not listed in peers ({listed}). The list \
-             must include this node and use peer ports (default 7848), not HTTP ports (default \
-             8848)"
+            "this node's peer address {advertise} is not in the list ({listed}); list each node \
+             with its peer port (default 7848), not its HTTP port, or set --advertise to this \
+             node's entry"
         );
-        self.refuse("advertise", &reason);
+        self.refuse("peers", &reason);
     }
 
     pub(super) fn require_secret(

@@ -264,9 +264,9 @@ fn peers_are_a_list_that_holds_this_node() {
     );
     refused(
         &[("peers", "a:7848,b:7848")],
-        &["--advertise: this node's peer address 127.0.0.1:7848 is not listed in peers \
-             (a:7848,b:7848). The list must include this node and use peer ports (default 7848), \
-             not HTTP ports (default 8848)"],
+        &["--peers: this node's peer address 127.0.0.1:7848 is not in the list (a:7848,b:7848); \
+           list each node with its peer port (default 7848), not its HTTP port, or set \
+           --advertise to this node's entry"],
     );
     refused(
         &[("peers", "a:7848,b:7848"), ("peer-listen", "127.0.0.1:0")],

@@ -8,6 +8,7 @@
 
 mod caller;
 mod credential;
+mod denial;
 mod directory;
 mod dn;
 pub(crate) mod issuers;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::denial::{DenialReason, MissingPermission};
 use super::proof::{Allowed, Doing, Resource};
 use super::refusals::Refusals;
 use super::rules::{Action, Area, Place, Rights};
@@ -94,12 +95,31 @@ impl Need {
 }
 
 /// An authentication or authorization failure, displayed with Nacos's error text.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Denied(&'static str);
+#[derive(Debug, Clone)]
+pub(crate) struct Denied(&'static str, Option<Box<DenialReason>>);
 
 impl Denied {
     /// The caller is authenticated but lacks the permission.
-    const FORBIDDEN: Self = Self("");
+    const FORBIDDEN: Self = Self("", None);
+
+    /// Returns a sentence that names the caller and the missing permission.
+    pub(crate) fn reason(&self) -> String {
+        self.1.as_ref().map_or_else(|| "permission denied".to_owned(), ToString::to_string)
+    }
+
+    /// Removes the resource name from the reason. Use this when the server looked the key up, for example by ID.
+    pub(crate) fn redacted(mut self) -> Self {
+        if let Some(reason) = &mut self.1 {
+            reason.redact();
+        }
+        self
+    }
+
+    #[cold]
+    fn explained(self, judged: &Judged, missing: MissingPermission) -> Self {
+        let session = Arc::clone(&judged.session);
+        Self(self.0, Some(Box::new(DenialReason { session, missing })))
+    }
 }
 
 impl fmt::Display for Denied {
@@ -143,7 +163,7 @@ impl Judged {
     fn outcome(&self) -> Result<(), Denied> {
         let Session { user, fault, .. } = &*self.session;
         match self.is_enforced {
-            true if user.is_empty() => Err(Denied(fault)),
+            true if user.is_empty() => Err(Denied(fault, None)),
             true => Err(Denied::FORBIDDEN),
             false => Ok(()),
         }
@@ -208,7 +228,12 @@ impl Caller {
         if may {
             self.is_proven = true;
         } else if judged.is_enforced || !matches!(need, Need::Keys(_)) {
-            judged.refuse(resource, action)?;
+            let missing = match need {
+                Need::Open | Need::Known(_) => MissingPermission::Authentication,
+                Need::Rows | Need::Keys(_) => MissingPermission::AnyResource(action),
+                Need::Area(area, _) => MissingPermission::Area(action, area),
+            };
+            judged.refuse(resource, action).map_err(|denied| denied.explained(judged, missing))?;
         }
         // In observe mode the key check records the denial, so that a request is counted only once.
         Ok(self)
@@ -276,7 +301,11 @@ impl Caller {
                     judged.refuse(&group, action)
                 };
                 noted = Some(group);
-                refused.map_err(|why| denied = Some(why)).is_ok()
+                let Err(why) = refused else { return true };
+                denied.get_or_insert_with(|| {
+                    why.explained(judged, MissingPermission::on(place, action))
+                });
+                false
             });
             if let Some(denied) = denied.filter(|_| keys.is_empty()) {
                 return Err(denied);
@@ -292,7 +321,8 @@ impl Caller {
         if judged.session.rights.may(action, place) {
             Ok(())
         } else {
-            judged.refuse_key(place, action)
+            let refused = judged.refuse_key(place, action);
+            refused.map_err(|denied| denied.explained(judged, MissingPermission::on(place, action)))
         }
     }
 
@@ -370,7 +400,10 @@ impl Caller {
     pub(crate) fn may_know(&self, namespace: &str) -> Result<(), Denied> {
         match &self.judged {
             Some(judged) if !judged.session.rights.knows(namespace) => {
-                judged.refuse(namespace, Action::Read)
+                judged.refuse(namespace, Action::Read).map_err(|denied| {
+                    denied
+                        .explained(judged, MissingPermission::NamespaceAccess(namespace.to_owned()))
+                })
             }
             _ => Ok(()),
         }
@@ -383,7 +416,10 @@ impl Caller {
     pub(crate) fn administers(&self, namespace: &str) -> Result<(), Denied> {
         match &self.judged {
             Some(judged) if !judged.session.rights.administers(namespace) => {
-                judged.refuse(namespace, Action::Administer)
+                judged.refuse(namespace, Action::Administer).map_err(|denied| {
+                    let missing = MissingPermission::NamespaceAdministration(namespace.to_owned());
+                    denied.explained(judged, missing)
+                })
             }
             _ => Ok(()),
         }
@@ -401,7 +437,7 @@ impl Caller {
         if is_nobody || rights.is_admin() || *is_whole && **user == *name {
             Ok(())
         } else {
-            Err(Denied::FORBIDDEN)
+            Err(Denied::FORBIDDEN.explained(judged, MissingPermission::PasswordChange))
         }
     }
 

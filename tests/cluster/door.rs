@@ -13,9 +13,9 @@ use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
 use crate::harness::{
-    Answer, Cluster, GrpcClient, Key, Options, READY, payload, wait_until, within,
+    Answer, Cluster, GrpcClient, Key, Options, READY, payload, quorate, wait_until, within,
 };
-use crate::rights::{Guarded, config};
+use crate::rights::{FORBIDDEN, Guarded, NOBODY, SECRET, config, run};
 
 const PAGE: (&str, &str) = ("Origin", "http://other.example");
 
@@ -394,4 +394,150 @@ async fn v1_chooses_the_id_of_a_namespace_that_has_only_a_name() {
     let made = client.call("POST", &format!("{path}?namespaceName=shop")).await.unwrap();
     assert_eq!((made.status, made.text()), (200, "true"));
     assert!(client.get_path(path).await.unwrap().text().contains(r#""shop""#));
+}
+
+#[tokio::test]
+async fn context_root_points_to_console_on_same_port() {
+    let cluster = Cluster::start(1).await;
+    let response = cluster.client(0).get_path("/nacos/").await.unwrap();
+    let expected = "Quorate, a Nacos-compatible server. The console is at /console/ on this port.";
+    assert_eq!((response.status, response.text()), (200, expected));
+    assert_eq!(cluster.client(0).get_path("/console/").await.unwrap().status, 200);
+}
+
+/// Sends a request that must be denied, and returns its `quorate-denied` header and its error message.
+async fn denial(guarded: &Guarded, token: &str, method: &str, path: &str) -> (String, String) {
+    let client = guarded.cluster.client(0);
+    let response = client.call_with(method, path, &[("accessToken", token)]).await.unwrap();
+    denial_of(&response)
+}
+
+fn denial_of(response: &Answer) -> (String, String) {
+    assert_eq!(response.status, 403, "{response:?}");
+    let page: Value = serde_json::from_str(response.text()).unwrap();
+    let header = response.header("quorate-denied").unwrap_or_else(|| panic!("{response:?}"));
+    (header.to_owned(), page["message"].as_str().unwrap().to_owned())
+}
+
+#[tokio::test]
+async fn denial_names_caller_action_and_resource() {
+    let guarded = Guarded::start(1).await;
+    let publish = format!("{}&content=y", config("prod", "app.yml"));
+    let instances = "/nacos/v1/ns/instance/list?namespaceId=prod&serviceName=a%2Bb";
+    let rename = "/v3/console/core/namespace?namespaceId=prod&namespaceName=n";
+    let password = "/nacos/v3/auth/user?username=nacos&newPassword=x";
+    for (user, method, path, missing) in [
+        ("dev", "POST", &*publish, r#"write permission on config "prod:orders:app.yml""#),
+        ("dev", "GET", instances, r#"read permission on service "prod:DEFAULT_GROUP:a%2Bb""#),
+        ("dev", "GET", "/nacos/v1/core/cluster/nodes", r#"read permission on "cluster/members""#),
+        (
+            "dev",
+            "GET",
+            "/nacos/v1/cs/capacity?tenant=prod",
+            r#"any permission in namespace "prod""#,
+        ),
+        ("dev", "PUT", rename, "administer permission on any config, service or lock"),
+        ("dev", "PUT", password, "permission to change this user's password"),
+        ("one", "POST", &publish, "write permission on any config, service or lock"),
+        (
+            "one",
+            "GET",
+            "/nacos/v3/auth/user/list",
+            "administrator privileges, which are required to view or change access control",
+        ),
+    ] {
+        let (header, message) = denial(&guarded, guarded.token(user), method, path).await;
+        assert_eq!(header, format!("user \"{user}\" does not have {missing}"));
+        assert_eq!(message, FORBIDDEN, "{path}");
+    }
+
+    let lacks = "does not have write permission on any config, service or lock";
+    let (header, message) = denial(&guarded, "", "POST", &publish).await;
+    assert_eq!((header, &*message), (format!("a caller without credentials {lacks}"), NOBODY));
+    let (header, _) = denial(&guarded, "wrong", "POST", &publish).await;
+    assert_eq!(header, format!("a caller with invalid or expired credentials {lacks}"));
+
+    let words = ["token", "add", "dev", "--role", "developer", "--expires", "1h"];
+    let token = run(&guarded.cluster, &words).await;
+    let id = token.split('_').nth(1).unwrap();
+    let (header, _) = denial(&guarded, token.trim(), "POST", &publish).await;
+    let expected = format!("the role-limited API token {id} of user \"dev\" does not have write");
+    assert!(header.starts_with(&expected), "{header}");
+
+    let path = "/quorate/v1/configs/clients?namespace=prod&group=orders&dataId=app.yml";
+    let (header, message) = denial(&guarded, guarded.token("dev"), "GET", path).await;
+    assert_eq!(
+        header,
+        r#"user "dev" does not have read permission on config "prod:orders:app.yml""#
+    );
+    assert_eq!(message, format!("{FORBIDDEN} Reason: {header}"));
+
+    let client = guarded.cluster.client(0);
+    let acquire = format!("/quorate/v1/locks/acquire?accessToken={}", guarded.token("dev"));
+    let lock = json!({"name": "测 5%", "owner": "me", "ttlMs": 1000}).to_string();
+    let (header, _) = denial_of(&client.post_json(&acquire, &lock).await.unwrap());
+    assert_eq!(header, r#"user "dev" does not have write permission on lock "%E6%B5%8B 5%25""#);
+
+    let credentials = [("accessToken", guarded.token("dev"))];
+    let allowed = client.get_with(&config("dev", "a"), &credentials).await.unwrap();
+    assert_eq!((allowed.status, allowed.header("quorate-denied")), (200, None));
+
+    let home = tempfile::tempdir().unwrap();
+    let secret = home.path().join("secret");
+    std::fs::write(&secret, SECRET).unwrap();
+    let server = format!("http://{}", client.address());
+    let secret = secret.to_str().unwrap();
+    let printed = quorate(&["audit", "--server", &server, "--cluster-secret-file", secret]).await;
+    let expected = r#"the cluster secret does not have read permission on "cluster/audit""#;
+    assert!(printed.err.contains(expected), "{printed:?}");
+}
+
+#[tokio::test]
+async fn denial_omits_config_name_that_caller_did_not_send() {
+    let guarded = Guarded::start(1).await;
+    let client = guarded.cluster.client(0);
+    let admin = [("accessToken", guarded.token("nacos"))];
+    let publish = format!("{}&content=y", config("prod", "confidential"));
+    let revision = client.post_with(&publish, &admin).await.unwrap().revision();
+    let detail = format!("{}&show=all", config("prod", "confidential"));
+    let detail = client.get_with(&detail, &admin).await.unwrap();
+    let detail: Value = serde_json::from_str(detail.text()).unwrap();
+    let expected = r#"user "dev" does not have write permission on one of the affected configs"#;
+
+    let delete = format!("/nacos/v1/cs/configs?delType=ids&ids={}", detail["id"].as_str().unwrap());
+    assert_eq!(denial(&guarded, guarded.token("dev"), "DELETE", &delete).await.0, expected);
+
+    let rollback = format!("/quorate/v1/changes/rollback?accessToken={}", guarded.token("dev"));
+    let body = json!({"revision": revision}).to_string();
+    let (header, message) = denial_of(&client.post_json(&rollback, &body).await.unwrap());
+    assert_eq!(header, expected);
+    assert_eq!(message, format!("{FORBIDDEN} Reason: {expected}"));
+}
+
+#[tokio::test]
+async fn denial_of_non_local_request_has_header_when_access_control_is_off() {
+    let cluster = Cluster::start(1).await;
+    let forwarded = [("X-Forwarded-For", "127.0.0.2")];
+    for (method, path) in [
+        ("GET", "/quorate/v1/access"),
+        ("GET", "/quorate/v1/audit"),
+        ("POST", "/quorate/v1/cluster/snapshot"),
+        ("POST", "/nacos/v3/admin/cs/config"),
+        ("POST", "/nacos/v3/admin/ns/service"),
+        ("POST", "/nacos/v3/auth/user"),
+        ("POST", "/nacos/v3/auth/user/admin"),
+    ] {
+        let response = cluster.client(0).call_with(method, path, &forwarded).await.unwrap();
+        let header = response.header("quorate-denied").unwrap_or_default();
+        assert!(response.status == 403 && header.contains("host"), "{path}: {response:?}");
+    }
+}
+
+#[tokio::test]
+async fn missing_service_error_names_service_namespace_and_group() {
+    let cluster = Cluster::start(1).await;
+    let path = "/quorate/v1/services/instances?namespace=prod&group=G&service=orders";
+    let response = cluster.client(0).get_path(path).await.unwrap();
+    let expected = json!({"error": r#"service "orders" not found in namespace "prod", group "G""#});
+    assert_eq!((response.status, response.text()), (404, &*expected.to_string()));
 }

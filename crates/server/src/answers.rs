@@ -58,7 +58,7 @@ async fn answer(
             serde_json::to_vec(&counts)
         }
         Question::AffectedListeners { key: of, md5, rule } => {
-            let md5 = Md5::parse(&md5).ok_or("no md5")?;
+            let md5 = Md5::parse(&md5).ok_or("invalid MD5 in peer query")?;
             let rule = rule.map(|(kind, expression)| match kind.as_str() {
                 "tag" => Rule::Tag(expression.into()),
                 _ => Rule::Beta(expression.into()),

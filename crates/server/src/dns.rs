@@ -87,7 +87,7 @@ async fn datagrams(socket: &UdpSocket, server: &DnsServer) {
         if let Some(answer) = server.answer(question, answer::Transport::Udp, from.ip()).await
             && let Err(error) = socket.send_to(&answer, from).await
         {
-            tracing::debug!(%error, "an answer was not sent");
+            tracing::debug!(%error, "failed to send DNS response");
         }
     }
 }
@@ -107,7 +107,7 @@ async fn connections(
         let server = Arc::clone(server);
         let connection = async move {
             if let Err(error) = converse(stream, &server).await {
-                tracing::trace!(%error, "a connection ended");
+                tracing::trace!(%error, "DNS connection closed");
             }
             drop((place, room));
         };

@@ -117,7 +117,11 @@ impl GrpcState {
         let set_up = if is_too_much { SetUp::Refused } else { connection.set_up(setup) };
         if is_too_much {
             let limit = self.limits.per_ip;
-            tracing::info!(ip, limit, "too many gRPC connections of an address");
+            tracing::info!(
+                ip,
+                limit,
+                "gRPC connection rejected: too many connections from this address"
+            );
             self.app.metrics.grpc_refused.inc();
         }
         // The first one counts until the connection ends.
@@ -224,8 +228,10 @@ async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: Cancellati
     match stop.run_until_cancelled(received).await {
         Some(Ok(Arrival::Plain(stream))) => converse(entered, stream).await,
         Some(Ok(Arrival::Secure(stream))) => Box::pin(converse(entered, stream)).await,
-        Some(Ok(Arrival::Unwanted(_))) => tracing::debug!("plain grpc where TLS is required"),
-        Some(Err(error)) => tracing::debug!(%error, "no grpc connection"),
+        Some(Ok(Arrival::Unwanted(_))) => {
+            tracing::debug!("plaintext gRPC connection rejected: TLS is required")
+        }
+        Some(Err(error)) => tracing::debug!(%error, "failed to accept gRPC connection"),
         None => {}
     }
 }
@@ -233,7 +239,7 @@ async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: Cancellati
 async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: ConnectionGuard, stream: S) {
     let mut serving = Serving::new(stream, entered.server.clone(), Arc::clone(&entered.connection));
     if let Err(error) = serving.serve().await {
-        tracing::debug!(%error, id = entered.connection.id, "grpc connection ended");
+        tracing::debug!(%error, id = entered.connection.id, "gRPC connection failed");
     }
 }
 
@@ -308,7 +314,10 @@ async fn look_after(server: Server, stop: CancellationToken) {
 fn look_at(server: &Server, connection: &Connection, now: Instant) -> usize {
     let active = connection.active();
     if connection.keeps_waiting(MESSAGE_LIMIT) {
-        tracing::info!(id = connection.id, "grpc connection takes or sends a message too slowly");
+        tracing::info!(
+            id = connection.id,
+            "closing gRPC connection: client is too slow to send or receive a message"
+        );
         server.app.metrics.connections_given_up.inc();
         connection.close();
         return 0;
@@ -335,7 +344,13 @@ fn look_at(server: &Server, connection: &Connection, now: Instant) -> usize {
     if let Verdict::GiveUp(why) = verdict {
         let version = connection.setup().map_or("", |setup| setup.version.as_str());
         let app = connection.setup().and_then(|setup| setup.app()).unwrap_or("-");
-        tracing::info!(id = connection.id, version, app, why, "grpc connection given up");
+        tracing::info!(
+            id = connection.id,
+            version,
+            app,
+            why,
+            "closing unresponsive gRPC connection"
+        );
         server.app.metrics.connections_given_up.inc();
         connection.close();
     }

@@ -17,6 +17,7 @@ mod connection;
 mod console;
 mod context;
 mod credentials;
+mod denial;
 mod dispatch;
 mod envelope;
 mod forwarded;

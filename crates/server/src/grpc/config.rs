@@ -258,7 +258,7 @@ fn refused(failure: &Failure) -> Refusal {
             return Refusal::new(what.row().0.into(), failure.to_string());
         }
         Failure::FieldTooLong(text) => text.clone(),
-        Failure::FieldDoesNotFit => "a field is longer than it may be".to_owned(),
+        Failure::FieldDoesNotFit => "a config metadata field exceeds its maximum length".to_owned(),
         Failure::Exists { .. }
         | Failure::Absent { .. }
         | Failure::InUse
@@ -312,7 +312,7 @@ pub(super) fn listen(asker: Asker<'_>, fields: &Fields) -> Result<Answered, Unre
         let tenant = named.tenant.as_deref().unwrap_or_default();
         let tag = if tenant.trim().is_empty() { TENANT_ABSENT } else { TENANT_NAMED };
         if !connection.listen(&key, md5, tag) {
-            let message = "this connection or this node listens to as many keys as it may";
+            let message = "too many listened configs on this connection or node";
             return Ok(plain(Err(Refusal::new(503, message))));
         }
         // Compared after it is listened to: no change falls between.

@@ -270,7 +270,7 @@ pub(super) async fn feed(server: Server, module: Module) {
                 server.patterns.compare(&server.app.node, &watched, &pattern);
             });
             if let Err(error) = compared.await {
-                tracing::error!(%error, "watchers of a pattern were not told what matches it");
+                tracing::error!(%error, "failed to notify fuzzy watchers of matching keys");
             }
         }
     }
@@ -295,8 +295,13 @@ pub(super) async fn watch(
         None => WatchPattern::parse(&watched.1),
     };
     let outcome = match (pattern, kind.as_str()) {
-        (None, _) => Err(Refusal::new(400, format!("invalid groupKeyPattern : {}", watched.1))),
-        _ if known.len() > MAX_KNOWN => Err(Refusal::new(400, "too many receivedGroupKeys")),
+        (None, _) => Err(Refusal::new(
+            400,
+            format!("invalid groupKeyPattern {:?}: expected NAMESPACE>>GROUP>>NAME", watched.1),
+        )),
+        _ if known.len() > MAX_KNOWN => {
+            Err(Refusal::new(400, format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}")))
+        }
         (Some(pattern), "WATCH") => {
             // What the caller may not read is not told to be gone, either.
             let known = known.iter().filter_map(|key| module.topic(key));
@@ -312,7 +317,10 @@ pub(super) async fn watch(
             let message = format!("Unsupported request type {other}");
             Err(Refusal { result: 400, error: 400, message })
         }
-        (Some(_), other) => Err(Refusal::new(400, format!("invalid watchType : {other}"))),
+        (Some(_), other) => Err(Refusal::new(
+            400,
+            format!("invalid watchType {other:?}: expected WATCH or CANCEL_WATCH"),
+        )),
     };
     let more = Object::response(&outcome);
     Ok(Answered { outcome, more })
@@ -348,7 +356,8 @@ async fn begin(
     // All names of a namespace are looked at: not on a thread that serves others.
     let caller = connection.caller();
     let compared = tokio::task::spawn_blocking(move || pattern.all(&node, module, &caller)).await;
-    let matches = compared.map_err(|_| Refusal::new(500, "the names could not be compared"))?;
+    let matches =
+        compared.map_err(|_| Refusal::new(500, "internal error while matching the pattern"))?;
     let is_over = matches.len() >= MATCHES;
     connection.outbox.lock().matched(&watched, |matching| {
         matching.compare(&matches, |topic| exists(&server.app.node, topic));

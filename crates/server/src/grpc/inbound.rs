@@ -90,11 +90,12 @@ impl Inbound {
             _ => {
                 return Err(Status::new(
                     GrpcCode::Internal,
-                    "a message is compressed as none may be",
+                    "invalid compression flag: it must be 0, or 1 with grpc-encoding gzip",
                 ));
             }
         };
-        let malformed = |error| Status::new(GrpcCode::Internal, format!("no payload: {error}"));
+        let malformed =
+            |error| Status::new(GrpcCode::Internal, format!("malformed payload: {error}"));
         let mut payload = Payload::decode(message).map_err(malformed)?;
         // The others are read by nobody, and as a map they are many times as large.
         if let Some(metadata) = &mut payload.metadata {
@@ -131,7 +132,7 @@ fn unpack(packed: &[u8]) -> Result<Bytes, Status> {
     match GzDecoder::new(packed).take(limit + 1).read_to_end(&mut message) {
         Ok(length) if length > MAX_MESSAGE => Err(too_long(length)),
         Ok(_) => Ok(message.into()),
-        Err(error) => Err(Status::new(GrpcCode::Internal, format!("not gzip: {error}"))),
+        Err(error) => Err(Status::new(GrpcCode::Internal, format!("invalid gzip data: {error}"))),
     }
 }
 

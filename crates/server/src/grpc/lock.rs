@@ -77,11 +77,15 @@ pub(super) async fn operate(asker: Asker<'_>, fields: &Fields) -> Result<Answere
         if owned.is_none() && kind != PLAIN {
             return Err(refused(format!("lockType: {kind} is not exist.")));
         }
-        let name = LockName::parse(&key).ok_or_else(|| refused("lockKey is illegal."))?;
+        let name = LockName::parse(&key).ok_or_else(|| {
+            refused("lockKey must be 1 to 512 bytes long and contain no control characters")
+        })?;
         let name = caller.may(name)?;
         if let Some(kind) = owned {
             let owner = owner.as_deref().and_then(Owner::parse);
-            let owner = owner.ok_or_else(|| refused("owner is illegal."))?;
+            let owner = owner.ok_or_else(|| {
+                refused("owner must be 1 to 512 bytes long and contain no control characters")
+            })?;
             let asked = OwnedLockRequest { server, connection, name: &name, kind, owner: &owner };
             return asked.operate(&operation, (time, wait)).await;
         }
@@ -127,7 +131,7 @@ async fn acquire(
 fn read_time(time: Option<String>) -> Result<Duration, Refusal> {
     // The reference fails here: a request that clients do not send.
     let time = time.and_then(|text| text.parse::<i64>().ok());
-    let time = time.ok_or_else(|| refused("expiredTime is null."))?;
+    let time = time.ok_or_else(|| refused("expiredTime is missing or not an integer"))?;
     Ok(u64::try_from(time).map_or(DEFAULT, Duration::from_millis).min(LONGEST))
 }
 
@@ -192,7 +196,7 @@ impl OwnedLockRequest<'_> {
             told: None,
         };
         let position = self.server.waiting.enter(waiter);
-        position.map_or(Detail::Failed("too many wait for locks"), Detail::Position)
+        position.map_or(Detail::Failed("too many clients are waiting for locks"), Detail::Position)
     }
 
     fn leave(&self) -> bool {

@@ -232,7 +232,8 @@ async fn publish(
     let left_out = LastOverlays::left_out(node, key, &connection.client, &published);
     let done = connection.with_services(|services| {
         if services.published.len() >= MOST {
-            return Err(Refusal::new(503, "this connection publishes as many services as it may"));
+            let message = format!("too many services on this connection: the limit is {MOST}");
+            return Err(Refusal::new(503, message));
         }
         if instances::register(node, key, &connection.client, published)? {
             services.published.insert(ServiceKey::clone(key));
@@ -257,7 +258,9 @@ pub(super) async fn many(asker: Asker<'_>, fields: &Fields) -> Reading {
             return Err(thrown(format!("Unsupported request type {kind}")));
         }
         if given.len() > MOST_INSTANCES {
-            return Err(thrown(format!("more than {MOST_INSTANCES} instances")));
+            return Err(thrown(format!(
+                "too many instances in one request: the limit is {MOST_INSTANCES}"
+            )));
         }
         let instances: Vec<Instance> = given.into_iter().collect::<Result<_, _>>()?;
         publish(server, connection, &key, instances.into()).await
@@ -326,7 +329,9 @@ pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
         });
         match entered {
             None => Err(Refusal::new(301, "Connection is unregistered.")),
-            Some(false) => Err(Refusal::new(503, "too many subscriptions")),
+            Some(false) => {
+                Err(Refusal::new(503, "too many subscriptions on this connection or node"))
+            }
             // Looked up after it is entered: no change falls between.
             Some(true) => Ok(naming.info(&key, InfoForm::Grpc, &filter)),
         }

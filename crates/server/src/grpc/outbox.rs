@@ -391,7 +391,10 @@ impl Outbox {
                     notice.tries += 1;
                     notice.stage = PushStage::Waiting { until: now + RETRY_STEP * notice.tries };
                     if notice.tries >= MAX_TRIES {
-                        return (Verdict::GiveUp("notices are not acknowledged"), lost);
+                        return (
+                            Verdict::GiveUp("change notifications were not acknowledged"),
+                            lost,
+                        );
                     }
                 }
                 PushStage::Waiting { until } if now >= until => {
@@ -412,7 +415,7 @@ impl Outbox {
                 self.sent.remove(&id);
             }
             if matching.is_hopeless() {
-                return (Verdict::GiveUp("what matches a pattern is not acknowledged"), lost);
+                return (Verdict::GiveUp("fuzzy watch notifications were not acknowledged"), lost);
             }
             is_due |= again;
         }
@@ -422,14 +425,14 @@ impl Outbox {
         match self.detection {
             Some((_, asked)) if active > asked => self.detection = None,
             Some((_, asked)) if now >= asked + DETECTION_LIMIT => {
-                return (Verdict::GiveUp("it does not answer"), lost);
+                return (Verdict::GiveUp("no response to the liveness check"), lost);
             }
             None if now >= active + IDLE => {
                 let id = id();
                 self.detection = Some((id, now));
                 let object = Object::request(Some(id)).text("module", "internal");
                 if !self.control(push("ClientDetectionRequest", server_ip, object)) {
-                    return (Verdict::GiveUp("it takes no pushes"), lost);
+                    return (Verdict::GiveUp("the push queue is full"), lost);
                 }
             }
             Some(_) | None => {}

@@ -248,7 +248,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
                 if self.calls.iter().filter(is_stream).count() >= MAX_PUSH_STREAMS {
                     return Err(Status::new(
                         GrpcCode::ResourceExhausted,
-                        "too many streams of pushes",
+                        "too many push streams on this connection",
                     ));
                 }
                 let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
@@ -326,7 +326,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             let answer = unary::answer_to(&server, &connection, *payload);
             AssertUnwindSafe(answer).catch_unwind().await.unwrap_or_else(|_| {
                 panics.inc();
-                Refusal::new(500, "the request could not be answered").error_response()
+                Refusal::new(500, "internal error while handling the request").error_response()
             })
         });
         // Most are ready at once.
@@ -354,7 +354,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
 /// each of them says that it is one.
 fn refuse_pages(head: &Head) -> Result<(), Status> {
     if head.has_origin {
-        return Err(Status::new(GrpcCode::PermissionDenied, "a page may not ask anything here"));
+        return Err(Status::new(
+            GrpcCode::PermissionDenied,
+            "gRPC requests from web pages are not allowed",
+        ));
     }
     let is_grpc =
         head.content_type.get(..GRPC.len()).is_some_and(|it| it.eq_ignore_ascii_case(GRPC));

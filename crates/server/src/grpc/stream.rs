@@ -46,7 +46,7 @@ impl PushStream {
     /// How it ends. The client for Python looks for another server only when it ends badly.
     pub(super) fn ending(&self) -> Result<(), Status> {
         if self.connection.is_closing() && self.connection.is_of(&["Nacos-Python-Client"]) {
-            return Err(Status::new(GrpcCode::Unavailable, "this server ends the connection"));
+            return Err(Status::new(GrpcCode::Unavailable, "the server is closing the connection"));
         }
         Ok(())
     }

@@ -259,7 +259,7 @@ async fn answer_large(asker: Asker<'_>, query: ConfigQuery, bytes: usize) -> Mes
 }
 
 fn crowded() -> Message {
-    Refusal::new(503, "too many large answers are under way, try again later").error_response()
+    Refusal::new(503, "too many large responses in flight, try again later").error_response()
 }
 
 /// `share` is what was taken for the answer already.

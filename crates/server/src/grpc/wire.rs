@@ -76,7 +76,7 @@ fn message(kind: &str, client_ip: &str, json: Object) -> Message {
 fn begin(out: &mut BytesMut, field: u8, length: usize) {
     out.put_u8(field);
     let encoded = encode_length_delimiter(length, out);
-    debug_assert!(encoded.is_ok(), "it grows");
+    debug_assert!(encoded.is_ok(), "the buffer grows as needed");
 }
 
 /// A JSON object as clients expect it: fields in the reference's order, nulls left out.
@@ -177,7 +177,7 @@ impl Object {
                 self.text.push(b',');
             }
             let (text, shared) = item.ended();
-            debug_assert!(shared.is_none(), "only what stands alone is large");
+            debug_assert!(shared.is_none(), "list items have no shared part");
             self.text.extend_from_slice(&text);
         }
         self.text.push(b']');

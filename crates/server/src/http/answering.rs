@@ -80,7 +80,7 @@ impl Future for Answering {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
             AnswerState::Now(response) => {
-                Poll::Ready(Ok(response.take().expect("not polled after it was ready")))
+                Poll::Ready(Ok(response.take().expect("the future is not polled after completion")))
             }
             AnswerState::Later(answer) => answer.as_mut().poll(context).map(Ok),
         }

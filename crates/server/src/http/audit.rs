@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 
 use super::client::{Client, ONLY_HERE};
+use super::denial::forbidden;
 use super::response::{PLAIN_JSON, Refused, Response, error_page, json, malformed};
 use super::users::may_here;
 use crate::app::App;
@@ -30,7 +31,7 @@ const DAY: Duration = Duration::from_hours(24);
 pub(crate) async fn answer(app: App, client: Client, asked: AuditRoute, head: Parts) -> Response {
     let path = head.uri.path();
     if !client.caller.is_judged() && !may_here(&client, &head) {
-        return error_page(StatusCode::FORBIDDEN, ONLY_HERE, path);
+        return forbidden(ONLY_HERE, path);
     }
     match asked {
         AuditRoute::Check => json(StatusCode::OK, &PLAIN_JSON, &audit::check(&app.node).await),
@@ -49,7 +50,11 @@ fn wanted(query: &str, path: &str) -> Result<AuditFilter, Refused> {
     };
     let since = match text("since")? {
         Some(text) => duration(&text).map_err(|why| {
-            Box::new(error_page(StatusCode::BAD_REQUEST, &format!("since: {why}"), path))
+            Box::new(error_page(
+                StatusCode::BAD_REQUEST,
+                &format!("invalid since parameter: {why}"),
+                path,
+            ))
         })?,
         None => DAY,
     };

@@ -134,13 +134,15 @@ impl<'a> BodyReader<'a> {
         match timeout_at(end.min(Instant::now() + self.patience), body.frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame)),
             Ok(None) => Ok(None),
-            Ok(Some(Err(_))) => refused(StatusCode::BAD_REQUEST, "request body broke off"),
-            Err(_) => refused(StatusCode::REQUEST_TIMEOUT, "request body came too slowly"),
+            Ok(Some(Err(_))) => {
+                refused(StatusCode::BAD_REQUEST, "request body is incomplete or malformed")
+            }
+            Err(_) => refused(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"),
         }
     }
 
     fn too_large(&self, path: &str) -> Refused {
-        let message = format!("request body is larger than {} bytes", self.largest);
+        let message = format!("request body exceeds the limit of {} bytes", self.largest);
         Box::new(error_page(StatusCode::PAYLOAD_TOO_LARGE, &message, path))
     }
 }
@@ -161,7 +163,7 @@ pub(crate) async fn off_thread<T: Send + 'static>(
     }
     tokio::task::spawn_blocking(read).await.unwrap_or_else(|_| {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
-        Err(Box::new(error_page(status, "request could not be read", "")))
+        Err(Box::new(error_page(status, "internal error while parsing the request", "")))
     })
 }
 
@@ -274,7 +276,7 @@ mod tests {
         for (bytes, pause, seconds) in [(0, 1, 30), (4, 29, 4 * 29 + 30), (100, 29, 600)] {
             let begun = Instant::now();
             let body = Slow(bytes, Duration::from_secs(pause), None);
-            let refused = reader.read(body, "/").await.expect_err("it does not end");
+            let refused = reader.read(body, "/").await.expect_err("the body never ends");
             assert_eq!((seen(*refused).0, begun.elapsed().as_secs()), (408, seconds));
         }
     }

@@ -20,7 +20,7 @@ use super::client::Client;
 use super::options::{NO_DRY_RUN, WAIT_MS, is_dry_run};
 use super::response::{PLAIN_JSON, Response, json as answer_json, respond, stamp};
 use super::{body, caller};
-use crate::access::Caller;
+use crate::access::{Caller, Denied};
 use crate::app::App;
 use crate::failure::Failure;
 use crate::operations::changes::{self, MAX_PARTS, Undo};
@@ -202,10 +202,12 @@ fn done(revision: Revision, count: usize, reached: Option<Reached>) -> Response 
 fn read_wait(share: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, String> {
     let (default, most) = WAIT_MS;
     let Some(text) = share else { return Ok(None) };
-    let share = ListenerShare::parse(text).ok_or_else(|| format!("waitForListeners: {text:?}"))?;
+    let share = ListenerShare::parse(text).ok_or_else(|| {
+        format!("invalid waitForListeners {text:?}: expected all or a percentage such as 50%")
+    })?;
     let ms = ms.unwrap_or(default);
     if !(1..=most).contains(&ms) {
-        return Err(format!("waitTimeoutMs: 1 to {most} are allowed"));
+        return Err(format!("waitTimeoutMs must be between 1 and {most}"));
     }
     Ok(Some(Wait { share, at_most: Duration::from_millis(ms) }))
 }
@@ -216,7 +218,7 @@ fn read_made(bytes: &[u8], caller: &Caller, ip: String) -> Result<ReadMade, Wron
     let whole = |text: String| Wrong { part: 0, text };
     let made: Made = serde_json::from_slice(bytes).map_err(|error| whole(error.to_string()))?;
     if made.changes.is_empty() || made.changes.len() > MAX_PARTS {
-        return Err(whole(format!("changes: 1 to {MAX_PARTS} are allowed")));
+        return Err(whole(format!("changes must have between 1 and {MAX_PARTS} entries")));
     }
     let wait =
         read_wait(made.wait_for_listeners.as_deref(), made.wait_timeout_ms).map_err(whole)?;
@@ -227,7 +229,10 @@ fn read_made(bytes: &[u8], caller: &Caller, ip: String) -> Result<ReadMade, Wron
     for (part, change) in (1..).zip(made.changes) {
         let item = read_part(change, &writer).map_err(|text| Wrong { part, text })?;
         if !keys.insert(item.key().clone()) {
-            return Err(Wrong { part, text: format!("{} is changed twice", item.key()) });
+            return Err(Wrong {
+                part,
+                text: format!("config {} appears more than once in changes", item.key()),
+            });
         }
         items.push(item);
     }
@@ -236,7 +241,8 @@ fn read_made(bytes: &[u8], caller: &Caller, ip: String) -> Result<ReadMade, Wron
 
 fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, String> {
     let Some(text) = md5 else { return Ok(None) };
-    let md5 = Md5::parse(&text).ok_or_else(|| format!("expectedMd5 {text:?} is no md5"))?;
+    let md5 = Md5::parse(&text)
+        .ok_or_else(|| format!("invalid expectedMd5 {text:?}: expected 32 hexadecimal digits"))?;
     Ok(Some(ExpectedMd5::Digest(md5)))
 }
 
@@ -269,7 +275,7 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
             let expected = expected(publish.expected_md5)?;
             let content_type = ContentType::parse_or_text(&publish.r#type);
             if !publish.r#type.is_empty() && content_type.as_str() != publish.r#type {
-                return Err(format!("type {:?} is not known", publish.r#type));
+                return Err(format!("unknown config type {:?}", publish.r#type));
             }
             let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
             Ok(ChangeItem::Publish(Publish {
@@ -289,7 +295,7 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
             let expected = expected(removed.expected_md5)?;
             let presence = presence(removed.only, expected);
             if presence == Presence::New {
-                return Err("only: new makes no sense for remove".to_owned());
+                return Err("only=new is not valid for a remove; use old or any".to_owned());
             }
             Ok(ChangeItem::Remove(Remove {
                 key,
@@ -302,9 +308,6 @@ fn read_part(part: ChangePart, writer: &Writer) -> Result<ChangeItem, String> {
     }
 }
 
-/// Why a change cannot be undone.
-const NOT_KEPT: &str = "no history is kept of it, or only of a part; releases are not undone";
-
 async fn undo(
     app: &App,
     caller: &Caller,
@@ -316,27 +319,37 @@ async fn undo(
     let what = match (asked.revision, asked.history) {
         (Some(revision), None) => Undo::Revision(Revision(revision)),
         (None, Some(id)) => Undo::Record(id),
-        _ => return Err(bad("either revision or history")),
+        _ => return Err(bad("specify exactly one of revision and history")),
     };
     let writer = Writer { user: caller.writes_as(Some(asked.user)), ip };
+    let target = match what {
+        Undo::Revision(revision) => format!("revision {revision}"),
+        Undo::Record(id) => format!("history entry {id}"),
+    };
     let told = |failure: Failure| {
         if let Failure::Absent { part: 0, .. } = failure {
-            return wrong(StatusCode::NOT_FOUND, 0, NOT_KEPT);
+            let text = format!(
+                "cannot roll back {target}: its history is missing or incomplete, or it changed \
+                 only gray releases"
+            );
+            return wrong(StatusCode::NOT_FOUND, 0, &text);
         }
         if let Failure::CasMismatch { part } = failure {
-            let text = match what {
-                Undo::Revision(_) => "written since",
-                Undo::Record(_) => "written since; with force it gets what this record shows",
+            let effect = match what {
+                Undo::Revision(_) => "overwrite the later change",
+                Undo::Record(_) => "restore the content that this entry shows",
             };
-            return wrong(StatusCode::CONFLICT, part, text);
+            let text = format!("the config changed after {target}; use force to {effect}");
+            return wrong(StatusCode::CONFLICT, part, &text);
         }
         failed(&failure)
     };
     let (node, deadline) = (&app.node, app.deadline());
-    let records = caller.may_each(changes::find(node, what, deadline).await.map_err(told)?)?;
+    let records = changes::find(node, what, deadline).await.map_err(told)?;
+    let records = caller.may_each(records).map_err(Denied::redacted)?;
     let undone = changes::undo(node, (what, records), asked.force, &writer);
     let items = undone.await.map_err(told)?;
-    let (count, items) = (items.len(), caller.may_each(items)?);
+    let (count, items) = (items.len(), caller.may_each(items).map_err(Denied::redacted)?);
     let reply = changes::change(node, items, deadline).await.map_err(told)?;
     Ok(done(reply.revision, count, None))
 }

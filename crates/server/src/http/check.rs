@@ -139,7 +139,7 @@ mod tests {
                 "Param 'dataId' is illegal, illegal characters should not appear in the param.\r\n",
             ),
             ("dataId=...&group=+&tenant=".to_owned(), ""),
-            ("dataId=%ff".to_owned(), "caused: a parameter is not percent-encoded UTF-8;"),
+            ("dataId=%ff".to_owned(), "caused: a parameter is not valid percent-encoded UTF-8;"),
         ] {
             let pairs = Pairs::parse(&query, Form::None).expect("pairs");
             assert_eq!(refused(parameters(&pairs)), want, "{query}");

@@ -25,4 +25,4 @@ impl Client {
 
 /// What is said of what only operators may do, where they have not proven to be some.
 pub(super) const ONLY_HERE: &str =
-    "only from the machine of the node, until there is authorisation";
+    "access control is not enforced, so this request is accepted only from the node's own host";

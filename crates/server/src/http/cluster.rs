@@ -22,6 +22,7 @@ use subtle::ConstantTimeEq;
 use tokio::time::Instant;
 
 use super::client::Client;
+use super::denial::forbidden;
 use super::raft::{address, role};
 use super::response::{PLAIN_JSON, Response, error_page, json};
 use super::subject::AuditSubject;
@@ -58,8 +59,8 @@ pub(crate) enum ClusterRoute {
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 
 /// To whoever is elsewhere and has no secret.
-const NOT_HERE: &str = "cluster administration is open to this machine, and beyond it to who sends the \
-                        cluster's secret";
+const NOT_HERE: &str =
+    "cluster administration requires a request from the node's own host, or the cluster secret";
 
 /// Answers what an operator asks.
 pub(crate) async fn answer<B>(
@@ -77,7 +78,7 @@ where
     let is_open = asked == ClusterRoute::Status && !client.caller.is_judged();
     let signature = credentials::signature(&head.headers).filter(|_| !is_let_in);
     if !is_let_in && !is_open && signature.is_none() {
-        return error_page(StatusCode::FORBIDDEN, NOT_HERE, path);
+        return forbidden(NOT_HERE, path);
     }
     let whole = match body::read(&app, body, path).await {
         Ok(whole) => whole,
@@ -94,7 +95,7 @@ where
         return if is_open {
             json(StatusCode::OK, &PLAIN_JSON, &describe(&app.node.status()).for_everybody())
         } else {
-            error_page(StatusCode::FORBIDDEN, NOT_HERE, path)
+            forbidden(NOT_HERE, path)
         };
     }
     let subject = AuditSubject::of_body(&client, &whole.bytes);
@@ -153,7 +154,11 @@ impl<'de> Deserialize<'de> for Id {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let id = u64::from_str_radix(&text, 16);
-        id.map(Self).map_err(|_| serde::de::Error::custom(format!("{text:?} is no node id")))
+        id.map(Self).map_err(|_| {
+            serde::de::Error::custom(format!(
+                "invalid node ID {text:?}: expected up to 16 hexadecimal digits"
+            ))
+        })
     }
 }
 
@@ -359,8 +364,8 @@ struct CheckedMember {
 
 async fn check(app: &App, path: &str) -> Response {
     if !app.node.can_compare() {
-        let message = "the cluster's feature level is 1: some member is of release 0.1, or was \
-                       not met yet";
+        let message = "cannot compare state at feature level 1: a member runs release 0.1 or has not \
+             connected yet";
         return error_page(StatusCode::CONFLICT, message, path);
     }
     match app.node.compare(app.deadline()).await {
@@ -369,7 +374,9 @@ async fn check(app: &App, path: &str) -> Response {
             json(StatusCode::OK, &PLAIN_JSON, &checked)
         }
         Err(error) => {
-            let text = format!("the cluster takes no writes: {error}");
+            let text = format!(
+                "cannot compare state because the cluster is not accepting writes: {error}"
+            );
             error_page(StatusCode::SERVICE_UNAVAILABLE, &text, path)
         }
     }
@@ -391,9 +398,18 @@ fn judge(comparison: &Comparison, status: &Status) -> ClusterCheck {
             let hex = |hash: &[u8]| hash.iter().map(|byte| format!("{byte:02x}")).collect();
             let (state_hash, problem) = match compared {
                 Compared::Hash(hash) => (Some(hex(hash)), None),
-                Compared::Behind(at) => (None, Some(format!("is behind, at revision {}", at.0))),
-                Compared::Skipped => (None, Some("has passed it: ask again".to_owned())),
-                Compared::Silent(why) => (None, Some(format!("does not answer: {why}"))),
+                Compared::Behind(at) => {
+                    (None, Some(format!("is behind: it has applied only revision {}", at.0)))
+                }
+                Compared::Skipped => (
+                    None,
+                    Some(
+                        "has no state hash for this revision because it restarted or installed a \
+                     snapshot; run the check again"
+                            .to_owned(),
+                    ),
+                ),
+                Compared::Silent(why) => (None, Some(format!("is unreachable: {why}"))),
             };
             CheckedMember { id: Id(*id), peer: member.peer.clone(), state_hash, problem }
         })

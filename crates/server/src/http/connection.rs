@@ -51,7 +51,8 @@ const CROWDED: &[u8] =
 
 /// What a plain connection is told where TLS is required.
 const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\n\
-    Connection: close\r\nContent-Length: 39\r\n\r\ncaused: this port takes https:// alone;";
+    Connection: close\r\nContent-Length: 33\r\n\r\n\
+          caused: this port requires HTTPS;";
 
 /// Serves until `stop`, then answers held polls, lets open requests end and returns.
 pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationToken) {
@@ -60,7 +61,7 @@ pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationTok
     stop.run_until_cancelled(accept_all(&listener, &app, &http, &connections, &stop)).await;
     // Else the kernel lets clients in whom nobody answers, and who cannot know that nothing was written.
     drop(listener);
-    info!(open = connections.len(), "http listener stops");
+    info!(open = connections.len(), "stopping HTTP listener");
     app.node.polls().close();
     app.changing.close();
     connections.close();
@@ -116,10 +117,10 @@ async fn accept_all(
             continue;
         };
         if let Err(error) = stream.set_nodelay(true) {
-            debug!(%error, "no delay not set");
+            debug!(%error, "failed to set TCP_NODELAY");
         }
         if let Err(error) = set_tcp_user_timeout(&stream, UNREAD_MS) {
-            debug!(%error, "no time limit set");
+            debug!(%error, "failed to set TCP_USER_TIMEOUT");
         }
         let is_guest = place.who() == Who::Guest;
         let http = if is_guest {
@@ -157,7 +158,9 @@ async fn accept_all(
                             drop(stream.try_read(&mut [0; 4096]));
                             say(&stream, PLAIN);
                         }
-                        Some(Err(error)) => debug!(%error, %peer, "no connection"),
+                        Some(Err(error)) => {
+                            debug!(%error, %peer, "failed to accept HTTP connection")
+                        }
                         None => {}
                     }
                 };
@@ -171,7 +174,7 @@ async fn accept_all(
 /// same.
 fn say(stream: &TcpStream, answer: &[u8]) {
     if let Err(error) = stream.try_write(answer) {
-        debug!(%error, "connection closed without a word");
+        debug!(%error, "failed to send error response before closing connection");
     }
 }
 
@@ -188,7 +191,7 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     tokio::select! {
         ended = connection.as_mut() => {
             if let Err(error) = ended {
-                debug!(%error, "connection ended");
+                debug!(%error, "HTTP connection failed");
             }
             return;
         }
@@ -197,8 +200,8 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     connection.as_mut().graceful_shutdown();
     match timeout(LAST_REQUESTS, connection).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => debug!(%error, "connection ended"),
-        Err(_) => debug!("connection dropped, for its request took too long"),
+        Ok(Err(error)) => debug!(%error, "HTTP connection failed during shutdown"),
+        Err(_) => debug!("closing HTTP connection: request exceeded the shutdown timeout"),
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) const PATH: &str = "/console";
 
 /// What scripts are told where the reference had its console, in its words, by which some know that it lives.
 /// Browsers are sent to [`PATH`].
-const WELCOME: &str = "Nacos Console default port is 8080, and the path is /.";
+const WELCOME: &str =
+    "Quorate, a Nacos-compatible server. The console is at /console/ on this port.";
 
 /// Changes with whatever is in the files, so that a browser may keep them for good.
 const PLACE: &str = env!("CONSOLE_PLACE");
@@ -48,7 +49,7 @@ impl Asset {
         let unpack = || {
             let mut plain = Vec::new();
             let read = GzDecoder::new(self.packed).read_to_end(&mut plain);
-            read.expect("packed when this program was built");
+            read.expect("the build script embeds valid gzip data");
             Bytes::from(plain)
         };
         self.plain.get_or_init(unpack).clone()
@@ -88,9 +89,11 @@ pub(super) fn answer(headers: &HeaderMap, path: &str) -> Response {
             response
         }
         // A page of another release looks for them.
-        None => {
-            error_page(StatusCode::NOT_FOUND, "this release of the console has no such file", path)
-        }
+        None => error_page(
+            StatusCode::NOT_FOUND,
+            "file not found in this release of the console; reload the page",
+            path,
+        ),
     }
 }
 

@@ -78,14 +78,14 @@ pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
     let is_known = table::find(method, &format!("{USUAL}{inner}"), None).route != Route::Unknown;
     let context = if context.is_empty() { "/" } else { context };
     if path.contains("//") {
-        return " Its path has two slashes together: write one.".to_owned();
+        return " The path contains a double slash; remove one.".to_owned();
     }
     if inner.is_empty() || !is_known {
         return String::new();
     }
     format!(
-        " This server's context path is {context}: set the client to it, or context_path here to the \
-         client's."
+        " This server's context path is {context}: configure the client to use it, or change the \
+         server's context_path setting."
     )
 }
 
@@ -148,7 +148,7 @@ mod tests {
         assert!(hint("/nacos", "/other/v1/cs/configs").contains("context path is /nacos:"));
         assert!(hint("/nacos", "/v1/cs/configs").contains("context path is /nacos:"));
         assert!(hint("", "/-/nacos/v1/cs/configs").contains("context path is /:"));
-        assert!(hint("/nacos", "/nacos//v1/cs/configs").contains("two slashes"));
+        assert!(hint("/nacos", "/nacos//v1/cs/configs").contains("double slash"));
         assert_eq!(hint("/nacos", "/nacos/v1/cs/other"), "");
         assert_eq!(hint("/nacos", "/favicon.ico"), "");
     }

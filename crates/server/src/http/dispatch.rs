@@ -202,7 +202,7 @@ fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Optio
     }
     let is_foreign = row.need.changes() && caller::is_of_page_elsewhere(request.headers(), peer);
     is_foreign.then(|| {
-        let message = "a page of another site may not change anything here";
+        let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())
     })
 }

@@ -115,7 +115,9 @@ impl From<NoWalk> for Trouble {
             NoWalk::Crowded => {
                 (StatusCode::SERVICE_UNAVAILABLE, "errCode: 503, errMsg: server limit match. ")
             }
-            NoWalk::Broken => (StatusCode::INTERNAL_SERVER_ERROR, "the answer could not be made"),
+            NoWalk::Broken => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "internal error while building the response")
+            }
         };
         Self::Known(status, Code::SERVER, text.to_owned())
     }

@@ -15,9 +15,9 @@ use hyper::{Request, StatusCode};
 use super::answering::Answering;
 use super::audited::{Note, is_noted, is_shared};
 use super::client::Client;
-use super::response::{Refused, Response, STARTS, busy, caused, error_page, retry_soon};
+use super::response::{Refused, Response, STARTS, busy, caused, retry_soon};
 use super::table::Row;
-use super::{body, caller, credentials, dispatch};
+use super::{body, caller, credentials, denial, dispatch};
 use crate::access::{
     Busy, Caller, Credentials, Denied, LastCaller, Need, Origin, Stance, signature,
 };
@@ -276,7 +276,7 @@ where
 /// A node that has just started may not know a right that was given while it was away.
 fn page(app: &App, denied: &Denied, path: &str) -> Response {
     if app.node.has_started() {
-        error_page(StatusCode::FORBIDDEN, &denied.to_string(), path)
+        denial::page(denied, path)
     } else {
         let mut response = busy(STARTS);
         retry_soon(&mut response);

@@ -28,7 +28,13 @@ pub(super) async fn with_content(
         return Ok(hold(write(), share));
     }
     let written = tokio::task::spawn_blocking(move || hold(write(), share)).await;
-    let broken = |_| error_page(StatusCode::INTERNAL_SERVER_ERROR, "it could not be written", "");
+    let broken = |_| {
+        error_page(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal error while building the response",
+            "",
+        )
+    };
     Ok(written.unwrap_or_else(broken))
 }
 

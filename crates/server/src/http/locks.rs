@@ -73,7 +73,8 @@ fn bad(text: impl Into<String>) -> LockRefusal {
 impl From<Failure> for LockRefusal {
     fn from(failure: Failure) -> Self {
         if matches!(failure, Failure::CasMismatch { .. }) {
-            let text = "it is not held with this token, or no longer";
+            let text = "the lock is not held with this token: the token is wrong, or the lock has \
+                 expired or been released";
             return Self::Told(StatusCode::CONFLICT, json!({"error": text}));
         }
         let text = failure.text().unwrap_or_else(|| failure.to_string());
@@ -116,13 +117,14 @@ fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, LockRefusal> {
 }
 
 fn name(text: &str) -> Result<LockName, LockRefusal> {
-    LockName::parse(text).ok_or_else(|| bad("name: 1 to 512 bytes without control characters"))
+    LockName::parse(text)
+        .ok_or_else(|| bad("name must be 1 to 512 bytes long and contain no control characters"))
 }
 
 fn time(ttl_ms: u64) -> Result<Duration, LockRefusal> {
     let time = Duration::from_millis(ttl_ms);
     if time.is_zero() || time > LONGEST {
-        return Err(bad(format!("ttlMs: 1 to {} are allowed", LONGEST.as_millis())));
+        return Err(bad(format!("ttlMs must be between 1 and {}", LONGEST.as_millis())));
     }
     Ok(time)
 }
@@ -130,15 +132,16 @@ fn time(ttl_ms: u64) -> Result<Duration, LockRefusal> {
 async fn acquire(app: &App, caller: &Caller, bytes: &[u8]) -> Result<Value, LockRefusal> {
     let Acquired { name: text, owner, ttl_ms } = read(bytes)?;
     let (name, time) = (caller.may(name(&text)?)?, time(ttl_ms)?);
-    let owner = Owner::parse(&owner)
-        .ok_or_else(|| bad("owner: 1 to 512 bytes without control characters"))?;
+    let owner = Owner::parse(&owner).ok_or_else(|| {
+        bad("owner must be 1 to 512 bytes long and contain no control characters")
+    })?;
     match lock::acquire(&app.node, &name, &owner, time, app.deadline()).await {
         Ok(token) => Ok(json!({"name": text, "token": token, "ttlMs": ttl_ms})),
         Err(Failure::Exists { .. }) => {
             let owner = lock::owner(&app.node, &name);
             Err(LockRefusal::Told(
                 StatusCode::CONFLICT,
-                json!({"error": "it is held", "owner": owner}),
+                json!({"error": "the lock is already held", "owner": owner}),
             ))
         }
         Err(failure) => Err(failure.into()),

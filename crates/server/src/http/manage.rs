@@ -27,6 +27,7 @@ use quorate_core::key::{GroupKey, NamespaceId};
 pub(crate) use self::routes::{ConfigOperation, ConfigRoute};
 use super::body::{self, Whole};
 use super::client::{Client, ONLY_HERE};
+use super::denial::with_reason;
 use super::envelope::{Code, Dialect, Trouble};
 use super::options::{self, InvalidOption, NO_DRY_RUN, is_dry_run};
 use super::response::{Response, malformed, stamp};
@@ -86,7 +87,7 @@ fn refusal(client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response
     (!is_allowed).then(|| {
         let text = ONLY_HERE;
         let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text.to_owned());
-        denied.write(asked.dialect)
+        with_reason(denied.write(asked.dialect), text)
     })
 }
 

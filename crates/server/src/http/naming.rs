@@ -29,6 +29,7 @@ pub(crate) use self::routes::{NamingOperation, NamingRoute};
 use super::body::{self, Whole};
 use super::caller;
 use super::client::{Client, ONLY_HERE};
+use super::denial::with_reason;
 use super::envelope::{Code, Dialect, Trouble, success};
 use super::response::{PLAIN_JSON, Response, TEXT, error_page, json, malformed, respond};
 use super::subject::AuditSubject;
@@ -115,7 +116,7 @@ impl NamingRequest {
         if self.asked.is_for_operators() && !self.client.caller.is_proven() && !is_here() {
             let text = ONLY_HERE.to_owned();
             let denied = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text);
-            return Some(self.write(denied));
+            return Some(with_reason(self.write(denied), ONLY_HERE));
         }
         None
     }

@@ -27,7 +27,7 @@ pub(crate) const WAIT_MS: (u64, u64) = (5000, 60_000);
 
 /// Why other writes refuse `dry-run=true`: who asks for it does not want them done.
 pub(crate) const NO_DRY_RUN: &str =
-    "dry-run tells what the publish of one configuration would do: nothing was done";
+    "dry-run is supported only for publishing a single config; nothing was changed";
 
 /// How new what a request reads must be: `consistency`, `min-revision`.
 pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
@@ -35,7 +35,7 @@ pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
         None | Some("local") => false,
         Some("linearizable") => true,
         Some(other) => {
-            let text = format!("invalid consistency : {other}, allowed are local, linearizable");
+            let text = format!("invalid consistency {other:?}: expected local or linearizable");
             return Err(InvalidOption::Value(text));
         }
     };
@@ -43,7 +43,11 @@ pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
         None => None,
         Some(text) => match text.parse() {
             Ok(revision) => Some(Revision(revision)),
-            Err(_) => return Err(InvalidOption::Value(format!("invalid min-revision : {text}"))),
+            Err(_) => {
+                return Err(InvalidOption::Value(format!(
+                    "invalid min-revision {text:?}: expected a revision number"
+                )));
+            }
         },
     };
     Ok(match (linearizable, at_least) {
@@ -84,19 +88,23 @@ impl From<Malformed> for InvalidOption {
 
 impl Options {
     pub(crate) fn read(pairs: &Pairs<'_>) -> Result<Self, InvalidOption> {
-        let wrong =
-            |name: &str, value: &str| InvalidOption::Value(format!("invalid {name} : {value}"));
+        let wrong = |name: &str, value: &str, expected: &str| {
+            InvalidOption::Value(format!("invalid {name} {value:?}: expected {expected}"))
+        };
         let wait = match pairs.first("wait-for-listeners")? {
             None => None,
             Some(text) => {
                 let share = ListenerShare::parse(text.trim());
-                let share = share.ok_or_else(|| wrong("wait-for-listeners", &text))?;
+                let expected = "all or a percentage such as 50%";
+                let share = share.ok_or_else(|| wrong("wait-for-listeners", &text, expected))?;
                 let (default, most) = WAIT_MS;
                 let at_most = match pairs.first("wait-timeout-ms")? {
                     None => default,
                     Some(text) => {
                         let number = text.trim().parse().ok().filter(|ms| (1..=most).contains(ms));
-                        number.ok_or_else(|| wrong("wait-timeout-ms", &text))?
+                        number.ok_or_else(|| {
+                            wrong("wait-timeout-ms", &text, &format!("1 to {most}"))
+                        })?
                     }
                 };
                 Some(Wait { share, at_most: Duration::from_millis(at_most) })
@@ -105,7 +113,7 @@ impl Options {
         let is_dry_run = match pairs.first("dry-run")?.as_deref().map(str::trim) {
             None | Some("false") => false,
             Some("true") => true,
-            Some(other) => return Err(wrong("dry-run", other)),
+            Some(other) => return Err(wrong("dry-run", other, "true or false")),
         };
         Ok(Self { wait, is_dry_run })
     }

@@ -74,7 +74,8 @@ struct NotReady {
 
 /// To whoever wants to read or write here while an operator has to decide whose data stay.
 pub(crate) fn undecided() -> Response {
-    let text = "this node does not serve: an operator has to decide first, see its status";
+    let text = "this node is not serving requests until an operator resolves a cluster ID conflict; see \
+         `quorate cluster status`";
     busy(text)
 }
 
@@ -149,7 +150,7 @@ pub(crate) fn metrics(app: &App, path: &str) -> Response {
             let form = value("application/openmetrics-text; version=1.0.0; charset=utf-8");
             respond(StatusCode::OK, &form, text)
         }
-        Err(_) => error_page(StatusCode::INTERNAL_SERVER_ERROR, "metrics cannot be written", path),
+        Err(_) => error_page(StatusCode::INTERNAL_SERVER_ERROR, "failed to encode metrics", path),
     }
 }
 

@@ -177,7 +177,9 @@ pub(crate) async fn datum(app: App, caller: Caller, asked: Uri) -> Response {
     let found: Vec<_> = keys.into_iter().map(find).collect();
     let bytes = found.iter().flatten().map(|(_, datum)| datum.content_bytes()).sum();
     if bytes > MAX_ANSWER_BYTES {
-        let message = format!("contents are larger than {MAX_ANSWER_BYTES} bytes: ask for less");
+        let message = format!(
+            "the requested configs exceed {MAX_ANSWER_BYTES} bytes in total; request fewer keys"
+        );
         return error_page(StatusCode::BAD_REQUEST, &message, path);
     }
     let write = move || {
@@ -201,7 +203,7 @@ fn keys(query: &str, path: &str) -> Result<Vec<Option<GroupKey>>, Refused> {
     let text = text.ok_or_else(|| missing("keys", path))?;
     let keys: Vec<_> = text.split(',').take(MAX_KEYS + 1).map(group_key).collect();
     if keys.len() > MAX_KEYS {
-        let message = format!("more than {MAX_KEYS} keys");
+        let message = format!("too many keys: the limit is {MAX_KEYS}");
         return Err(Box::new(error_page(StatusCode::BAD_REQUEST, &message, path)));
     }
     Ok(keys)

@@ -154,9 +154,9 @@ pub(crate) fn invalid(message: &str) -> Refused {
 /// Parameters that cannot be read.
 pub(crate) fn malformed(why: Malformed) -> Refused {
     match why {
-        Malformed::Encoding => invalid("a parameter is not percent-encoded UTF-8"),
-        Malformed::Multipart => invalid("the multipart form is broken"),
-        Malformed::Count => invalid(&format!("more than {MAX_PAIRS} parameters")),
+        Malformed::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
+        Malformed::Multipart => invalid("malformed multipart form"),
+        Malformed::Count => invalid(&format!("too many parameters: the limit is {MAX_PAIRS}")),
     }
 }
 
@@ -226,7 +226,7 @@ pub(crate) fn failed(failure: &Failure) -> Response {
 }
 
 /// Until a node knows what it answers.
-pub(super) const STARTS: &str = "the node starts, try again later";
+pub(super) const STARTS: &str = "the node is starting, try again later";
 
 /// An answer to come back for.
 pub(super) fn busy(text: &str) -> Response {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::client::{Client, ONLY_HERE};
+use super::denial::forbidden;
 use super::response::{PLAIN_JSON, Refused, Response, error_page, json as answer_json};
 use super::users::may_here;
 use super::{body, caller};
@@ -45,8 +46,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const SHOWN: usize = 20;
 /// Asks the list to say when each token was used.
 const WITH_USES: &str = "uses=true";
-const NO_SECRET: &str = "the nodes share no secret, so none would take the tokens of another: give \
-                         them a cluster_secret_file first";
+const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
+     other's tokens; set cluster_secret_file on every node first";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
@@ -139,7 +140,7 @@ where
 {
     let path = head.uri.path();
     if !client.caller.is_judged() && !may_here(&client, &head) {
-        return error_page(StatusCode::FORBIDDEN, ONLY_HERE, path);
+        return forbidden(ONLY_HERE, path);
     }
     let whole = match body::read(&app, body, path).await {
         Ok(whole) => whole,
@@ -224,10 +225,10 @@ async fn list(app: &App, with_uses: bool) -> Value {
         })
         .collect();
     let counts = match app.access.stance() {
-        Stance::Open => "nobody's rights count",
-        Stance::Starting => "nobody has chosen yet",
-        Stance::Observing => "refusals are noted alone",
-        Stance::Enforcing => "rights count",
+        Stance::Open => "access control is off",
+        Stance::Starting => "the access control mode is not set yet",
+        Stance::Observing => "denials are recorded but not enforced",
+        Stance::Enforcing => "access control is enforced",
     };
     json!({"mode": mode, "here": counts, "users": users, "roles": roles, "tokens": tokens,
         "issuers": issuers})
@@ -306,7 +307,7 @@ async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value,
         } => {
             let claims = unique(
                 claims,
-                "one pattern for each claim is allowed: add another issuer for the other",
+                "a claim can have only one pattern; add a second issuer for the other pattern",
             )?;
             let auth_params = unique(auth_params, "an authorization parameter is set twice")?;
             let issuer = Issuer { url, audience, claims, roles, is_for_login, scopes, auth_params };
@@ -346,8 +347,8 @@ async fn grant(
     // `access::grant` rejects lock resources with a more specific message.
     if !is_understood(resource) && !is_unmatchable_lock(resource) {
         return Err(EditError::Refused(format!(
-            "{resource} grants nothing: write NAMESPACE:GROUP:config/NAME, with naming or \
-             lock for config and * for any characters, or cluster/AREA"
+            "invalid resource {resource}: expected NAMESPACE:GROUP:TYPE/NAME, where TYPE is \
+             config, naming or lock and * matches any characters, or cluster/AREA"
         )));
     }
     access::grant(edit, role, permission).await?;
@@ -357,24 +358,27 @@ async fn grant(
 /// Rights are switched on when nobody would be cut off by it.
 async fn check_refusals(app: &App) -> Result<(), EditError> {
     if !access::has_admin(&app.node) {
-        let text = "there is no administrator yet: quorate user add nacos --admin";
+        let text =
+            "no administrator exists; create one first with `quorate user add nacos --admin`";
         return Err(EditError::Refused(text.to_owned()));
     }
     let stance = app.access.stance();
     if stance == Stance::Enforcing {
         return Ok(());
     }
-    let refused = |why: &str| Err(EditError::Refused(format!("{why}, or add --anyway")));
+    let refused = |why: &str| Err(EditError::Refused(format!("{why}, or pass --anyway")));
     if stance == Stance::Open {
         return refused(
-            "nobody knows who would be refused: quorate auth observe notes it for a while",
+            "enforcing now may lock out clients; run `quorate auth observe` for a while first to \
+             find them",
         );
     }
     let now = clock::unix_ms();
     let (all, silent) = refusals(app).await;
     if silent > 0 {
         return refused(
-            "a node does not say whom it would have refused: ask again when it answers",
+            "a node did not report the requests that it would have denied; retry when it is \
+             reachable",
         );
     }
     let is_late = |refusal: &&RefusalSummary| now.saturating_sub(refusal.last_ms) < LATELY_MS;
@@ -382,7 +386,7 @@ async fn check_refusals(app: &App) -> Result<(), EditError> {
     if lately.is_empty() {
         return Ok(());
     }
-    let mut text = "within a day would have been refused:".to_owned();
+    let mut text = "these requests from the last 24 hours would have been denied:".to_owned();
     for RefusalSummary { user, address, client, resource, action, last_ms, .. } in
         lately.iter().take(SHOWN)
     {
@@ -390,9 +394,10 @@ async fn check_refusals(app: &App) -> Result<(), EditError> {
         text.push_str(&format!("\n  {}: {action} {resource}, last at {last}", who.trim()));
     }
     if let Some(more) = lately.len().checked_sub(SHOWN).filter(|more| *more > 0) {
-        text.push_str(&format!("\n  and {more} more: quorate auth refusals"));
+        text.push_str(&format!("\n  and {more} more; see `quorate auth refusals`"));
     }
     Err(EditError::Refused(format!(
-        "{text}\nlet them in, or add --anyway: also if none has come since they were let in"
+        "{text}\ngrant the missing permissions, then pass --anyway (these records remain for 24 \
+         hours)"
     )))
 }

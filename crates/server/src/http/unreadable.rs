@@ -12,20 +12,21 @@ const WORDS: [(&[u8], &[u8]); 3] = [
     (
         b"HTTP/1.1 400 ",
         b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\nConnection: close\r\n\
-        Content-Length: 113\r\n\r\ncaused: the request cannot be read: in its address a quotation mark is \
-        written %22, a space %20, < %3C and > %3E;",
+        Content-Length: 114\r\n\r\n\
+          caused: malformed HTTP request: in the URL, encode a quotation mark as %22, \
+          a space as %20, < as %3C and > as %3E;",
     ),
     (
         b"HTTP/1.1 414 ",
         b"HTTP/1.1 414 URI Too Long\r\nContent-Type: text/plain;charset=UTF-8\r\nConnection: close\r\n\
-        Content-Length: 96\r\n\r\ncaused: the address is longer than 65534 bytes: send parameters as a form in \
-        the request's body;",
+        Content-Length: 87\r\n\r\n\
+          caused: the URL exceeds 65534 bytes: send the parameters as a form in the request body;",
     ),
     (
         b"HTTP/1.1 431 ",
         b"HTTP/1.1 431 Request Header Fields Too Large\r\nContent-Type: text/plain;charset=UTF-8\r\n\
-        Connection: close\r\nContent-Length: 67\r\n\r\ncaused: the request's headers are too many, or longer than \
-        128 KiB;",
+        Connection: close\r\nContent-Length: 64\r\n\r\n\
+          caused: too many request headers, or the headers exceed 128 KiB;",
     ),
 ];
 

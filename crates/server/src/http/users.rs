@@ -66,6 +66,11 @@ pub(super) fn may_here(client: &Client, head: &Parts) -> bool {
         || caller::is_local(&head.headers, client.peer) && caller::names_this_machine(&head.headers)
 }
 
+fn forbidden(reason: &str, dialect: Dialect) -> Response {
+    let error = Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, reason.to_owned());
+    super::denial::with_reason(error.write(dialect), reason)
+}
+
 /// Answers one request.
 pub(crate) async fn answer<B>(
     app: App,
@@ -81,8 +86,7 @@ where
     let path = head.uri.path();
     if operation != UsersOperation::First && !client.caller.is_judged() && !may_here(&client, &head)
     {
-        let text = super::client::ONLY_HERE.to_owned();
-        return Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text).write(dialect);
+        return forbidden(super::client::ONLY_HERE, dialect);
     }
     let whole = match body::read(&app, body, path).await {
         Ok(whole) => whole,
@@ -187,8 +191,9 @@ async fn first(
     let is_allowed = client.caller.is_admin()
         || !client.caller.is_judged() && !app.access.is_reachable() && may_here(client, head);
     if !is_allowed {
-        let text = "on the machine of a node: quorate user add nacos --admin".to_owned();
-        return Err(Trouble::Known(StatusCode::FORBIDDEN, Code::DENIED, text));
+        let text = "to create the first administrator, run `quorate user add nacos --admin` on a node's \
+             host";
+        return Ok(forbidden(text, dialect));
     }
     let given = pairs.first("password").map_err(malformed)?.filter(|text| !text.trim().is_empty());
     let password = match given {

@@ -177,13 +177,13 @@ impl<'a> ViewParameters<'a> {
     fn number(&self, name: &str, default: usize, most: usize) -> Result<usize, Refused> {
         let Some(text) = self.text(name)? else { return Ok(default) };
         let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
-        number.ok_or_else(|| bad(&format!("{name}: 1 to {most} are allowed")))
+        number.ok_or_else(|| bad(&format!("{name} must be between 1 and {most}")))
     }
 
     /// A number from 0 on.
     fn skip(&self) -> Result<usize, Refused> {
         let Some(text) = self.text("skip")? else { return Ok(0) };
-        text.trim().parse().map_err(|_| bad("skip: a number of rows is allowed"))
+        text.trim().parse().map_err(|_| bad("skip must be a non-negative integer"))
     }
 
     /// Where a part of a list begins that is counted by positions: as the last one said, or as is wanted.
@@ -204,7 +204,7 @@ impl<'a> ViewParameters<'a> {
         let is_meant = |(word, _): &&(&str, T)| text.as_deref().is_none_or(|text| text == *word);
         let allowed = || words.map(|(word, _)| word).join(", ");
         let found = words.iter().find(is_meant).map(|(_, meaning)| *meaning);
-        found.ok_or_else(|| bad(&format!("{name}: {} are allowed", allowed())))
+        found.ok_or_else(|| bad(&format!("{name} must be one of: {}", allowed())))
     }
 
     /// Texts with commas between them.
@@ -218,7 +218,7 @@ impl<'a> ViewParameters<'a> {
     fn namespace(&self) -> Result<Option<NamespaceId>, Refused> {
         let text = self.0.first("namespace").map_err(malformed)?;
         let parsed = text.map(|text| NamespaceId::parse_or_public(&text)).transpose();
-        parsed.map_err(|why| bad(&format!("namespace: {why}")))
+        parsed.map_err(|why| bad(&format!("invalid namespace: {why}")))
     }
 
     /// The configuration that is asked about.
@@ -254,14 +254,14 @@ fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, Refus
 
 fn malformed(why: Malformed) -> Refused {
     bad(match why {
-        Malformed::Encoding => "a parameter is not percent-encoded UTF-8",
-        Malformed::Multipart => "the multipart form is broken",
+        Malformed::Encoding => "a parameter is not valid percent-encoded UTF-8",
+        Malformed::Multipart => "malformed multipart form",
         Malformed::Count => "too many parameters",
     })
 }
 
 fn no_place() -> Refused {
-    bad("after: only what an answer gave as next is allowed")
+    bad("invalid after parameter: use the value of next from a previous response")
 }
 
 /// The place of a key in a list, as `next` has it.

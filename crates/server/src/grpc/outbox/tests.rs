@@ -99,7 +99,7 @@ fn what_is_not_acknowledged_is_tried_again_and_then_given_up() {
         }
         now += Duration::from_secs(1);
         if let (Verdict::GiveUp(why), _) = outbox.look(now, now, "", || 0) {
-            assert_eq!((why, sent), ("notices are not acknowledged", 50));
+            assert_eq!((why, sent), ("change notifications were not acknowledged", 50));
             return;
         }
     }
@@ -146,7 +146,10 @@ fn an_idle_client_is_asked_whether_it_is_there() {
     let asked = body(outbox.next(at(20), "", &Facts, || 0));
     assert_eq!(asked, r#"{"headers":{},"requestId":"7","module":"internal"}"#);
     assert_eq!(outbox.look(at(24), start, "", || 8).0, Verdict::Fine);
-    assert_eq!(outbox.look(at(25), start, "", || 8).0, Verdict::GiveUp("it does not answer"));
+    assert_eq!(
+        outbox.look(at(25), start, "", || 8).0,
+        Verdict::GiveUp("no response to the liveness check")
+    );
     outbox.acknowledged(7, true, at(25));
     assert_eq!(outbox.look(at(26), at(25), "", || 8).0, Verdict::Fine);
 }

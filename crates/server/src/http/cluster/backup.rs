@@ -67,7 +67,7 @@ impl BackupRange {
         };
         let number = |key: &'static str| {
             text(key)?.parse::<u64>().map_err(|_| {
-                let message = format!("{key} is no number");
+                let message = format!("{key} must be a non-negative integer");
                 Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
             })
         };

@@ -30,7 +30,7 @@ impl RaftCommandForm {
         if body.trim_ascii_start().starts_with(b"{") {
             return serde_json::from_slice(body).map_err(|error| error.to_string());
         }
-        let unreadable = |_| "the body is neither JSON nor a form".to_owned();
+        let unreadable = |_| "the request body must be JSON or a URL-encoded form".to_owned();
         let pairs = Pairs::parse("", Form::UrlEncoded(body)).map_err(unreadable)?;
         let text =
             |name| pairs.first(name).map_err(unreadable).map(|text| text.map(Cow::into_owned));
@@ -96,13 +96,17 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
     let command = command.unwrap_or_default();
     match command.as_str() {
         "transferLeader" => {
-            let to = id_of(app, &value).ok_or_else(|| format!("{value} is no member"))?;
+            let to = id_of(app, &value)
+                .ok_or_else(|| format!("no cluster member has the peer address {value}"))?;
             change(app, Change::Transfer { to: Some(to) }).await
         }
         "doSnapshot" => {
             let me = app.node.status().me.peer;
             if value != me {
-                return Err(format!("this node is {me}: ask {value}"));
+                return Err(format!(
+                    "doSnapshot applies only to the node that receives it ({me}); send the \
+                     request to {value}"
+                ));
             }
             app.node.take_snapshot().await.map(drop).map_err(|error| error.to_string())
         }
@@ -113,7 +117,11 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
         }
         // The first is how the reference spells it.
         "restRaftCluster" | "changePeers" => change_to(app, &value).await,
-        "resetPeers" => Err("resetPeers would found a second cluster: restore a backup".to_owned()),
+        "resetPeers" => {
+            Err("resetPeers is not supported because it could create a second cluster; restore a \
+             backup instead"
+                .to_owned())
+        }
         _ => Err(format!("Not support command : {command}")),
     }
 }
@@ -136,7 +144,7 @@ async fn change(app: &App, change: Change) -> Result<(), String> {
 async fn change_to(app: &App, value: &str) -> Result<(), String> {
     let wanted: BTreeSet<_> = list(value).collect();
     if wanted.is_empty() {
-        return Err("no peers".to_owned());
+        return Err("value must list at least one peer address".to_owned());
     }
     for address in &wanted {
         if id_of(app, address).is_none() {

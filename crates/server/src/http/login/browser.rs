@@ -98,7 +98,7 @@ async fn end(app: &App, peer: IpAddr, head: &Parts, bytes: &[u8]) -> Result<Resp
         }
         Err(why) => {
             if let NoLogin::Issuer(text) = &why {
-                tracing::warn!("somebody could not log in at an issuer: {text}");
+                tracing::warn!(error = text, "OIDC login failed");
             }
             if why != NoLogin::Busy {
                 // Whatever else a page says is no name.
@@ -133,11 +133,14 @@ fn read<T: DeserializeOwned>(
     let path = head.uri.path();
     let bad = |status, text: &str| Box::new(error_page(status, text, path));
     if caller::is_of_page_elsewhere(&head.headers, peer) {
-        let text = "a page of another site may not log in here";
+        let text = "cross-site request rejected: a page from another site cannot log in";
         return Err(bad(StatusCode::FORBIDDEN, text));
     }
     let console = page(&head.headers).ok_or_else(|| {
-        bad(StatusCode::BAD_REQUEST, "Origin is missing: this is for the console in a browser")
+        bad(
+            StatusCode::BAD_REQUEST,
+            "missing Origin header: OIDC login must be started from the console in a browser",
+        )
     })?;
     let said = serde_json::from_slice(bytes);
     Ok((console, said.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?))

@@ -80,7 +80,8 @@ pub(super) async fn set(request: ManageRequest) -> Result<Response, Trouble> {
             let Some(text) = request.filled(&pairs, name)? else { return Ok(None) };
             let number =
                 text.trim().parse().ok().filter(|number| *number <= i32::MAX.unsigned_abs());
-            let wrong = || Trouble::invalid(format!("{name} is no number from 0 to 2147483647"));
+            let wrong =
+                || Trouble::invalid(format!("{name} must be an integer between 0 and 2147483647"));
             number.ok_or_else(wrong).map(Some)
         };
         CapacityChange {

@@ -21,7 +21,7 @@ use super::super::response::{JSON, Response, hold, malformed};
 use super::super::{caller, v1};
 use super::copy::change_all;
 use super::{ManageRequest, rows};
-use crate::access::Caller;
+use crate::access::{Caller, Denied};
 use crate::app::App;
 use crate::budget::Share;
 use crate::failure::Failure;
@@ -183,7 +183,9 @@ pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
     let mut ids = BTreeSet::new();
     for list in pairs.all("ids") {
         for id in list.map_err(malformed)?.split(',').map(str::trim).filter(|id| !id.is_empty()) {
-            ids.insert(id.parse().map_err(|_| Trouble::invalid(format!("invalid id : {id}")))?);
+            ids.insert(id.parse().map_err(|_| {
+                Trouble::invalid(format!("invalid config ID {id:?} in ids: expected a number"))
+            })?);
         }
     }
     Ok(ids)
@@ -215,7 +217,7 @@ pub(super) async fn remove_many(request: ManageRequest) -> Result<Response, Trou
     });
     let remove = |(key, _)| ChangeItem::Remove(Remove::new(key, writer.clone()));
     let items = found.await?.into_iter().map(remove).collect();
-    let items = request.client.caller.may_each(items)?;
+    let items = request.client.caller.may_each(items).map_err(Denied::redacted)?;
     if let Err(broken) = change_all(&request, Policy::Overwrite, items, Share::default()).await? {
         let text = broken.text();
         return Ok(match request.dialect {

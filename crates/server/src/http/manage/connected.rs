@@ -113,7 +113,9 @@ pub(super) async fn reload(request: ManageRequest) -> Result<Response, Trouble> 
         let pairs = request.pairs()?;
         let text = request.required(&pairs, "count")?;
         let count = text.trim().parse();
-        let count = count.map_err(|_| Trouble::invalid(format!("invalid count : {text}")))?;
+        let count = count.map_err(|_| {
+            Trouble::invalid(format!("invalid count {text:?}: expected a non-negative integer"))
+        })?;
         (count, request.filled(&pairs, "redirectAddress")?)
     };
     let node = request.app.node.status().id;
@@ -138,7 +140,11 @@ pub(super) async fn reload_smart(request: ManageRequest) -> Result<Response, Tro
         let text = request.filled(&pairs, "loaderFactor")?.unwrap_or_else(|| "0.1".to_owned());
         let number = text.trim().trim_end_matches(['f', 'F']).parse::<f64>().ok();
         let allowed = number.filter(|number| (0.0..=10.0).contains(number));
-        allowed.ok_or_else(|| Trouble::invalid(format!("invalid loaderFactor : {text}")))?
+        allowed.ok_or_else(|| {
+            Trouble::invalid(format!(
+                "invalid loaderFactor {text:?}: expected a number between 0 and 10"
+            ))
+        })?
     };
     let (loads, members) = loads(&request).await;
     if loads.len() < members {

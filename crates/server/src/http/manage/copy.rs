@@ -13,7 +13,7 @@ use super::super::envelope::{Code, Dialect, Trouble, rest, result};
 use super::super::response::{self, PLAIN_JSON, Response};
 use super::ManageRequest;
 use super::config::{walk, within};
-use crate::access::{Allowed, Write};
+use crate::access::{Allowed, Denied, Write};
 use crate::budget::Share;
 use crate::operations::bulk::{self, Broken, BulkOutcome, Policy};
 use crate::operations::config::{PublishRequest, check_fields, cloned, items};
@@ -84,7 +84,11 @@ pub(super) fn read_policy(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<
         None | Some("ABORT") => Policy::Abort,
         Some("SKIP") => Policy::Skip,
         Some("OVERWRITE") => Policy::Overwrite,
-        Some(other) => return Err(Trouble::invalid(format!("invalid policy : {other}"))),
+        Some(other) => {
+            return Err(Trouble::invalid(format!(
+                "invalid policy {other:?}: expected ABORT, SKIP or OVERWRITE"
+            )));
+        }
     })
 }
 
@@ -118,7 +122,8 @@ pub(super) async fn change_all(
         changed
     });
     let stopped = |_| {
-        let text = "the changes were not brought to an end".to_owned();
+        let text =
+            "internal error: the bulk change was interrupted and may be partly applied".to_owned();
         Trouble::Known(StatusCode::INTERNAL_SERVER_ERROR, Code::SERVER, text)
     };
     changing.await.map_err(stopped)
@@ -206,7 +211,9 @@ fn read_clone(
     // Each generation has another name for it: a copy must not go to the public one by mistake.
     request.sent(&pairs, name)?;
     let wanted: Vec<Copied> = serde_json::from_slice(&request.whole.bytes).map_err(|error| {
-        Trouble::missing(format!("the body is no list of configurations: {error}"))
+        Trouble::missing(format!(
+            "the request body must be a JSON array of configs to clone: {error}"
+        ))
     })?;
     if wanted.is_empty() {
         return Err(CopyOutcome::NOTHING_SELECTED.refuse(dialect));
@@ -230,7 +237,8 @@ fn read_clone(
         };
         let (data_id, group) = (or(copied.data_id, key.data_id()), or(copied.group, key.group()));
         let key = parameters::named(namespace.as_str(), &data_id, &group);
-        let key = request.client.caller.may(key.map_err(Trouble::invalid)?)?;
+        let key = request.client.caller.may(key.map_err(Trouble::invalid)?);
+        let key = key.map_err(Denied::redacted)?;
         copies.push(copy_of(key, &datum, writer.clone(), policy));
     }
     if copies.is_empty() {

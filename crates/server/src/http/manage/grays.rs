@@ -46,11 +46,11 @@ pub(super) async fn stop_beta(request: ManageRequest) -> Result<Response, Troubl
         (Dialect::V1, Ok(_)) => rest(200, Some("stop beta ok"), true),
         (_, Ok(_)) => success(true),
         (Dialect::V1, Err(failure)) => {
-            tracing::warn!(%failure, "a beta release was not ended");
+            tracing::warn!(%failure, "failed to stop beta release");
             rest(500, Some("remove beta data error"), false)
         }
         (_, Err(failure)) => {
-            tracing::warn!(%failure, "a beta release was not ended");
+            tracing::warn!(%failure, "failed to stop beta release");
             result(StatusCode::OK, Code(30000, "remove beta data error"), false)
         }
     })

@@ -129,7 +129,9 @@ impl NamespaceForm {
             return Err(illegal(format!("namespaceName [{name}] contains illegal char")));
         }
         if name.chars().count() > 256 || description.chars().count() > 256 {
-            return Err(illegal("too long namespaceName or namespaceDesc, over 256".to_owned()));
+            return Err(illegal(
+                "namespaceName and namespaceDesc must be at most 256 characters long".to_owned(),
+            ));
         }
         let id = match id {
             Some(id) => id_of(id.trim())?,
@@ -260,7 +262,9 @@ pub(super) async fn remove(request: ManageRequest) -> Result<Response, Trouble> 
             Ok(if request.dialect == Dialect::V1 { bare(true) } else { success(true) })
         }
         Err(Failure::InUse) => {
-            let text = format!("namespaceId [{id}] holds configurations; force=true removes it");
+            let text = format!(
+                "namespaceId [{id}] still contains configs; delete them first, or set force=true"
+            );
             Err(Trouble::Known(StatusCode::CONFLICT, Code::CONFLICT, text))
         }
         Err(failure) => Err(failure.into()),

@@ -90,7 +90,7 @@ fn subscribe_over_udp(
     let peer = request.client.peer;
     let asker = UdpClient { peer, client_ip: &ip, port, agent, app: &app, is_of_1x, is_judged };
     let is_told = request.app.naming.subscribe_udp(key, &asker, &filter.clusters);
-    tracing::trace!(service = %**key, %ip, port, agent, is_told, "asked over UDP");
+    tracing::trace!(service = %**key, %ip, port, agent, is_told, "UDP push subscription requested");
     Ok(())
 }
 

@@ -118,7 +118,7 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Tro
         parameters.required("useInstancePort4Check", "Boolean")?;
         let checker = parameters.required("healthChecker", "String")?;
         let checker: Checker = serde_json::from_str(&checker)
-            .map_err(|error| Trouble::invalid(format!("invalid healthChecker : {error}")))?;
+            .map_err(|error| Trouble::invalid(format!("invalid healthChecker: {error}")))?;
         // Its headers are sent to where instances are said to be.
         if matches!(checker, Checker::Http { .. }) {
             request.client.caller.administers(key.namespace())?;

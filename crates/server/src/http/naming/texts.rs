@@ -52,7 +52,8 @@ pub(super) fn places(text: &str) -> Result<Vec<Place>, String> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
-    let invalid = || format!("invalid instances : {text}");
+    let invalid =
+        || format!("invalid instances {text:?}: expected a JSON array of objects with ip and port");
     // The reader wants an object around it.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
     let fields = Fields::parse(&json).map_err(|_| invalid())?;
@@ -104,7 +105,7 @@ impl BeatInfo {
         if text.trim().is_empty() {
             return Ok(None);
         }
-        let invalid = |_| format!("invalid beat : {text}");
+        let invalid = |_| format!("invalid beat {text:?}: expected a JSON object");
         let fields = Fields::parse(&Bytes::copy_from_slice(text.as_bytes())).map_err(invalid)?;
         let weight = fields.text("weight").map_err(invalid)?;
         let metadata = fields.object("metadata").map_err(invalid)?.unwrap_or_default();

@@ -72,7 +72,7 @@ impl Generation {
             Self::V2 | Self::V3Client => Dialect::V2,
             Self::V3Admin => Dialect::Admin,
             Self::V3Console => Dialect::Console,
-            Self::Bare | Self::Own => panic!("a route without a version has no dialect"),
+            Self::Bare | Self::Own => panic!("an unversioned route has no API version"),
         }
     }
 }

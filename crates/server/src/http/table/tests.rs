@@ -15,16 +15,31 @@ const STATUSES: NamingRoute =
     NamingRoute { dialect: Dialect::V2, operation: NamingOperation::Statuses, writes: false };
 
 const HEAD: &str = "\
-# Routes
+# HTTP routes
 
-What is answered over HTTP, made from the table of routes. `write` and `administer` change something, and \
-are refused to pages of other sites; `own` changes what is of whoever asks; `rows` is a list of keys; `open` answers are the same for everybody. A \
-route with a setting is answered 410 when that is `false`. Paths are below the context path (`/nacos`). A path with a \
-parameter is another route than the path alone. The last column is the label `operation` of `quorate_requests_total`.
+This page lists every HTTP route. It is generated from the route table.
 
-¹ below the root as well; ² below the root alone.
+Paths are relative to the context path (`/nacos` by default). A path marked ¹ is also served without the context path,
+and a path marked ² only without it. A query parameter in a path selects a different route than the path alone.
 
-| method | path | does | setting | generation | counted as |
+The Access column shows what the caller needs when [access control](security/rbac.md) is enforced:
+
+| Access | Requirement |
+|---|---|
+| `open` | None |
+| `known` | Any authenticated user |
+| `own` | Any authenticated user, for changes to that user's own account; an administrator, for other accounts |
+| `rows` | Read permission on at least one resource. The response lists only what the caller can read. |
+| `read`, `write`, `administer` | That permission on the config, service, lock or namespace in the request |
+| `AREA read`, `AREA write` | That permission on `cluster/AREA`. The `access` area is for administrators only. |
+
+A denied request receives 403. Its `Quorate-Denied` response header names the caller and the missing permission, in
+one percent-encoded sentence. Routes that make changes also reject cross-site browser requests.
+
+If a route has a setting and that setting is `false`, the route returns 410. The last column is the value of the
+`operation` label of `quorate_requests_total`.
+
+| Method | Path | Access | Setting | API | Metric label |
 |---|---|---|---|---|---|
 ";
 
@@ -88,7 +103,8 @@ fn the_list_of_routes_is_that_of_the_table() {
     let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == listed);
     assert!(
         is_same,
-        "write it anew: QUORATE_WRITE_ROUTES=1 cargo test -p quorate-server list_of_routes"
+        "docs/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test -p quorate-server \
+         list_of_routes"
     );
 }
 

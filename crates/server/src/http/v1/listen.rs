@@ -444,7 +444,7 @@ async fn deny(app: App) -> Response {
     sleep(Duration::from_millis(1000 + random)).await;
     app.metrics.polled(PollAnswer::Refused);
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    let mut response = respond(status, &JSON, "too many long polls are held\n");
+    let mut response = respond(status, &JSON, "too many long polls in progress, try again later\n");
     forbid_caching(response.headers_mut());
     response
 }

@@ -40,10 +40,10 @@ fn gets_are_read_or_refused() {
         (
             "dataId=d&group=G&consistency=x",
             400,
-            "caused: invalid consistency : x, allowed are local",
+            "caused: invalid consistency \"x\": expected local",
         ),
-        ("dataId=d&group=G&min-revision=-1", 400, "caused: invalid min-revision : -1;"),
-        ("dataId=%zz&group=G", 400, "caused: a parameter is not percent-encoded UTF-8;"),
+        ("dataId=d&group=G&min-revision=-1", 400, "caused: invalid min-revision \"-1\": expected"),
+        ("dataId=%zz&group=G", 400, "caused: a parameter is not valid percent-encoded UTF-8;"),
     ] {
         let (got, text) = refusal(read_get(query, PATH));
         assert_eq!(got, status, "{query}: {text}");
@@ -234,7 +234,7 @@ mod publishing {
             (
                 "dataId=d&group=G&content=%ff",
                 400,
-                "caused: a parameter is not percent-encoded UTF-8;",
+                "caused: a parameter is not valid percent-encoded UTF-8;",
             ),
         ] {
             let (got, text) = refusal(published("", form, &[]));

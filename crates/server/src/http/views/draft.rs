@@ -22,7 +22,7 @@ pub(super) async fn answer(whole: Whole) -> Result<Value, Refused> {
         let DraftForm { r#type: kind, content } = draft.map_err(|error| bad(&error.to_string()))?;
         let known = ContentType::parse_or_text(&kind);
         if known.as_str() != kind {
-            return Err(bad(&format!("type {kind:?} is not known")));
+            return Err(bad(&format!("unknown config type {kind:?}")));
         }
         let found = mistake(known, &content);
         let found = found.map(

@@ -18,7 +18,7 @@ pub(super) async fn answer(
     parameters: &ViewParameters<'_>,
 ) -> Result<Value, Refused> {
     let text = parameters.text("text")?.unwrap_or_default();
-    let allowed = || format!("text: 1 to {} characters in one line are allowed", Needle::LONGEST);
+    let allowed = || format!("text must be a single line of 1 to {} characters", Needle::LONGEST);
     let wanted = LineQuery {
         needle: Needle::new(&text).ok_or_else(|| bad(&allowed()))?,
         within: parameters.namespace()?,

@@ -86,7 +86,7 @@ fn asked(
     caller: &Caller,
     parameters: &ViewParameters<'_>,
 ) -> Result<Allowed<Read, ServiceKey>, Refused> {
-    let key = parameters.service()?.ok_or_else(|| bad("service: a name is wanted"))?;
+    let key = parameters.service()?.ok_or_else(|| bad("the service parameter is required"))?;
     Ok(caller.may(key)?)
 }
 
@@ -99,8 +99,12 @@ pub(super) fn instances(
     let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
     let wanted = (cluster.as_deref(), address.as_deref().unwrap_or_default());
     let found = found::instances(&app.node, &key, wanted, size(parameters)?);
-    let (found, is_ephemeral) =
-        found.ok_or_else(|| refused(StatusCode::NOT_FOUND, "nobody knows the service"))?;
+    let (found, is_ephemeral) = found.ok_or_else(|| {
+        let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+        let text =
+            format!("service {name:?} not found in namespace {namespace:?}, group {group:?}");
+        refused(StatusCode::NOT_FOUND, &text)
+    })?;
     Ok(part("instances", found, |it: Instance| {
         json!({
             "ip": it.ip,
@@ -149,10 +153,10 @@ pub(super) async fn change(app: &App, caller: &Caller, bytes: &[u8]) -> Result<V
         wanted;
     let key = caller.may(super::service(&namespace, &group, &service)?)?;
     if !(1..=MOST_CHANGED).contains(&instances.len()) {
-        return Err(bad(&format!("instances: 1 to {MOST_CHANGED} are allowed")));
+        return Err(bad(&format!("instances must have between 1 and {MOST_CHANGED} entries")));
     }
     if weight.is_some_and(|weight| !(0.0..=10_000.0).contains(&weight)) {
-        return Err(bad("weight: 0 to 10000 is allowed"));
+        return Err(bad("weight must be between 0 and 10000"));
     }
     let mut places: Vec<Place> =
         instances.into_iter().map(|At { ip, port, cluster }| Place { ip, port, cluster }).collect();

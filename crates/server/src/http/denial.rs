@@ -1,0 +1,44 @@
+//! Responses to denied requests, and the `quorate-denied` header that explains them.
+
+use hyper::StatusCode;
+use hyper::header::HeaderName;
+
+use super::response::{Response, error_page, value};
+use crate::access::Denied;
+use crate::text::pairs::encode;
+
+static DENIED: HeaderName = HeaderName::from_static("quorate-denied");
+
+/// A reason is truncated at this size before encoding. Proxies commonly limit all response headers to 4 KiB.
+const MAX_REASON_BYTES: usize = 1024;
+
+/// Adds the `quorate-denied` header to a response.
+pub(super) fn with_reason(mut response: Response, reason: &str) -> Response {
+    let mut header = String::new();
+    for (_, character) in reason.char_indices().take_while(|(at, _)| *at < MAX_REASON_BYTES) {
+        // Printable ASCII stays readable. `+` is encoded so that a form decoder gives the same result.
+        if matches!(character, ' '..='~') && !matches!(character, '%' | '+') {
+            header.push(character);
+        } else {
+            encode(character.encode_utf8(&mut [0; 4]), &mut header);
+        }
+    }
+    response.headers_mut().insert(&DENIED, value(header));
+    response
+}
+
+/// Returns a 403 error page with the same reason in the message and the header.
+pub(super) fn forbidden(reason: &str, path: &str) -> Response {
+    with_reason(error_page(StatusCode::FORBIDDEN, reason, path), reason)
+}
+
+/// Returns the response to a failed authorization check.
+///
+/// The message always starts with Nacos's text, which SDKs and the console match on. Only Quorate's own routes
+/// append the reason to it.
+pub(super) fn page(denied: &Denied, path: &str) -> Response {
+    let reason = denied.reason();
+    let is_native = path.starts_with("/quorate/");
+    let message = if is_native { format!("{denied} Reason: {reason}") } else { denied.to_string() };
+    with_reason(error_page(StatusCode::FORBIDDEN, &message, path), &reason)
+}

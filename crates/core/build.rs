@@ -1,4 +1,4 @@
-//! Compiles the records with a protobuf compiler written in Rust, so that no protoc is needed.
+//! Generates the protobuf types with protox, so that the build does not need `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=../../proto");

@@ -1,10 +1,9 @@
-//! What must not grow with the number of configurations: how long the store is locked for a write and
-//! for the history's upkeep, what a start reads of the newest snapshot, and how long apply waits while sled
-//! is rebuilt.
+//! Measures costs that must not grow with the number of configs: store lock time for a write and
+//! for history trimming, the snapshot read at startup, and apply stalls during a sled rebuild.
 //!
-//! `cargo bench -p quorate-core --bench growth` prints a row for each, with 100 000 and with a million
-//! configurations, beside what it costs to look at everything.
-#![expect(clippy::print_stdout, reason = "printing figures is what a bench is for")]
+//! `cargo bench -p quorate-core --bench growth` prints each cost for 100,000 and 1,000,000 configs,
+//! next to the cost of the unoptimized operation.
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 #[path = "sample/publish.rs"]
 mod sample;
@@ -22,11 +21,11 @@ use tokio::time::Instant;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 const SIZES: [u64; 2] = [100_000, 1_000_000];
-/// Each time is the median of so many.
+/// Samples per measurement. The median is reported.
 const TRIES: u64 = 21;
 
 fn main() -> Result<()> {
-    // `cargo test --all-targets` builds this and must not wait for it.
+    // `cargo test --all-targets` also runs this binary, so return at once.
     if std::env::args().next_back().as_deref() != Some("--bench") {
         println!("run by cargo bench");
         return Ok(());
@@ -34,7 +33,8 @@ fn main() -> Result<()> {
     for configs in SIZES {
         println!("{configs} configurations");
         trimming(&filled(configs, 5)?);
-        // Below level 5 there is no history: one that is full makes room for each publish.
+        // A low feature level keeps the history out of the measurement: a full history evicts an
+        // entry on each publish.
         let store = filled(configs, 4)?;
         for bytes in [100, 100_000] {
             locked(&store, configs, bytes)?;
@@ -75,16 +75,16 @@ fn time(run: impl FnOnce()) -> Duration {
     begun.elapsed()
 }
 
-/// The leader asks each minute whether there is something to trim.
+/// Measures the leader's once-a-minute check for history to trim.
 fn trimming(store: &Store) {
     let trim = |versions| TrimHistory { before: LogTime(0), versions, limit: 1000 };
     let look = |versions| time(|| assert!(!store.would_trim(trim(versions)), "one record each"));
-    // Another number of versions than before: all configurations are looked at.
+    // The first check with a new version limit scans all configs.
     let first = look(10);
-    println!("  what to trim: {:?} each minute; all looked at: {first:?}", look(10));
+    println!("  trim check: {:?} each minute; full scan: {first:?}", look(10));
 }
 
-/// How long the store is locked for a publish. To free what it replaces counts, too.
+/// Measures how long a publish holds the store lock, including freeing the replaced config.
 fn locked(store: &Store, configs: u64, bytes: usize) -> Result<()> {
     let publish = |is_drafted: bool| {
         median(|number| {
@@ -99,7 +99,10 @@ fn locked(store: &Store, configs: u64, bytes: usize) -> Result<()> {
                     None => apply.proposal(Revision(revision), &proposal),
                 });
             });
-            assert!(applied.is_some_and(|it| !it.events.is_empty()), "it is published");
+            assert!(
+                applied.is_some_and(|it| !it.events.is_empty()),
+                "the publish must emit an event"
+            );
             apply.mark(1, revision, Revision(revision));
             Ok(took)
         })
@@ -109,18 +112,18 @@ fn locked(store: &Store, configs: u64, bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// What a node reads of its newest snapshot before it serves.
+/// Measures the read of the newest snapshot that a node performs before it serves requests.
 fn start(store: &Store) -> Result<()> {
     let home = tempfile::tempdir()?;
     let path = home.path().join("a.snap");
     let bytes = dump::write(&store.freeze(), 1, &path, |_| Ok(()))?.bytes;
     let head = median(|_| Ok(time(|| drop(dump::head(&path)))))?;
     let whole = time(|| drop(dump::verify(&path, |_| Ok(()))));
-    println!("  head of a snapshot of {bytes} bytes: {head:?}; all of it: {whole:?}");
+    println!("  header of a snapshot of {bytes} bytes: {head:?}; entire file: {whole:?}");
     Ok(())
 }
 
-/// The longest publish while sled is written anew, at some thousand a second.
+/// Measures the slowest publish during a sled rebuild, at a few thousand publishes per second.
 async fn rebuilding(store: &Arc<Store>, configs: u64) -> Result<()> {
     let home = tempfile::tempdir()?;
     let disk = Disk::open(&home.path().join("sled"), &DiskOptions::default(), &State::default())?;
@@ -144,7 +147,7 @@ async fn rebuilding(store: &Arc<Store>, configs: u64) -> Result<()> {
     }
     disk.sync().await?;
     println!(
-        "  longest apply while sled is rebuilt: {longest:?}; all of it: {:?}",
+        "  slowest apply during a sled rebuild: {longest:?}; entire rebuild: {:?}",
         begun.elapsed()
     );
     disk.close().await;

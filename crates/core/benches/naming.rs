@@ -1,8 +1,8 @@
-//! What it costs to look after the instances of a node that is gone and that are held back, for their
-//! services would lose too much with them; and how long a registration waits meanwhile.
+//! Measures the cleanup of an unreachable node's instances while mass-removal protection retains
+//! them, and how long a concurrent registration waits.
 //!
-//! `cargo bench -p quorate-core --bench naming` prints plain lines.
-#![expect(clippy::print_stdout, reason = "printing figures is what a bench is for")]
+//! Run with `cargo bench -p quorate-core --bench naming`.
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ const PATIENCE: Patience = Patience {
 };
 
 fn main() -> Result<()> {
-    // `cargo test --all-targets` builds this and must not wait for it.
+    // `cargo test --all-targets` also runs this binary, so return at once.
     if !std::env::args().any(|argument| argument == "--bench") {
         println!("run by cargo bench");
         return Ok(());
@@ -54,8 +54,8 @@ fn register(registry: &Registry, number: u32, now: Instant) -> Result<()> {
     Ok(())
 }
 
-/// Does something while another thread registers instances of other services; gives how long that took
-/// and the longest that one registration did.
+/// Runs `work` while another thread registers instances of other services. Returns the duration of
+/// `work` and of the slowest registration.
 fn beside(registry: &Registry, work: impl FnOnce()) -> Result<(Duration, Duration)> {
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -68,7 +68,8 @@ fn beside(registry: &Registry, work: impl FnOnce()) -> Result<(Duration, Duratio
                 if is_done.load(Ordering::Relaxed) {
                     break;
                 }
-                // The pace of a fleet: what is measured is one that waits, not a full lock.
+                // Use a realistic rate: the goal is to measure one caller's wait, not a saturated
+                // lock.
                 std::thread::sleep(Duration::from_micros(100));
             }
             Ok::<_, String>(longest)
@@ -98,16 +99,16 @@ fn measure(count: u32) -> Result<()> {
     let print = |what: &str, (took, longest): (Duration, Duration)| {
         println!("  {what:<32} {took:>10.1?}, a registration waits {longest:>10.1?} at most");
     };
-    // As long as nothing is done, registrations wait for the machine alone.
+    // With no other work, the wait is only scheduler noise.
     print("nothing (baseline)", beside(&left, || std::thread::sleep(Duration::from_millis(200)))?);
-    print("the node falls silent", beside(&left, || left.fell_silent(1, now))?);
+    print("the node becomes unreachable", beside(&left, || left.fell_silent(1, now))?);
     let held_back = usize::try_from(count)?;
     let look = |seconds| assert_eq!(left.tend_silent(at(seconds), &PATIENCE), held_back);
-    print("the first look", beside(&left, || look(45))?);
+    print("first sweep", beside(&left, || look(45))?);
     let (took, longest) = beside(&left, || (0..LOOKS).for_each(|more| look(46 + u64::from(more))))?;
-    print("each look after it", (took / LOOKS, longest));
+    print("each later sweep", (took / LOOKS, longest));
     print(
-        "they are let go",
+        "removal of the instances",
         beside(&left, || assert_eq!(left.tend_silent(at(180), &PATIENCE), 0))?,
     );
     Ok(())

@@ -1,9 +1,9 @@
-//! What the store costs: applying, the copy on disk, the snapshot file, and memory per
-//! configuration after a restart.
+//! Measures the store: apply, the on-disk store, the snapshot file, and memory per config after a
+//! restart.
 //!
-//! `cargo bench -p quorate-core --bench store` prints plain lines. Bytes are growth of the
-//! resident set of a process of its own that loads what another one wrote.
-#![expect(clippy::print_stdout, reason = "printing figures is what a bench is for")]
+//! Run with `cargo bench -p quorate-core --bench store`. Memory is the RSS growth of a child
+//! process that loads the directory written by its parent.
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 #[path = "sample/publish.rs"]
 mod sample;
@@ -32,7 +32,7 @@ fn main() -> Result<()> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
         ["load", dir] => load(Path::new(dir)),
-        // `cargo test --all-targets` builds this and must not wait for it.
+        // `cargo test --all-targets` also runs this binary, without `--bench`.
         [.., "--bench"] => measure(),
         _ => {
             println!("run by cargo bench");
@@ -41,8 +41,8 @@ fn main() -> Result<()> {
     }
 }
 
-/// Applies `CONFIGS` publishes from `first` on, in an order that is not the keys', and hands
-/// them to the disk, if there is one.
+/// Applies `CONFIGS` publishes starting at index `first`, out of key order, and submits them to
+/// `disk` if given.
 async fn apply(store: &Store, first: u64, disk: Option<&Disk>) -> Result<()> {
     let proposals = (first..first + CONFIGS)
         .map(|index| {
@@ -74,7 +74,7 @@ async fn apply(store: &Store, first: u64, disk: Option<&Disk>) -> Result<()> {
     disk.sync().await?;
     let written = begun.elapsed();
     println!(
-        "apply with the disk behind: {}, written after {:.2} s",
+        "apply with the on-disk store: {}, written after {:.2} s",
         rate(applied.as_secs_f64()),
         written.as_secs_f64()
     );
@@ -125,7 +125,11 @@ fn snapshot(state: &State, home: &Path) -> Result<()> {
         info.bytes,
         done - written
     );
-    if read.hash() == state.hash() { Ok(()) } else { Err("another state was read".into()) }
+    if read.hash() == state.hash() {
+        Ok(())
+    } else {
+        Err("the snapshot's state hash differs".into())
+    }
 }
 
 fn load(dir: &Path) -> Result<()> {
@@ -153,7 +157,7 @@ fn load(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Resident set of this process in bytes.
+/// Returns the RSS of this process in bytes.
 fn resident() -> Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).ok_or("no VmRSS")?;

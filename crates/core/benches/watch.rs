@@ -1,9 +1,9 @@
-//! What listening costs, without sockets: bytes per listener, and the time from a change to its
-//! waiter among few and among many.
+//! Measures listeners without sockets: memory per listener, and notification latency with few and
+//! with many listeners.
 //!
-//! `cargo bench -p quorate-core --bench watch` prints plain lines. Bytes are growth of the
-//! resident set in a process of its own; the texts of the keys exist before and are not counted.
-#![expect(clippy::print_stdout, reason = "printing figures is what a bench is for")]
+//! Run with `cargo bench -p quorate-core --bench watch`. Memory is the RSS growth of a child
+//! process, excluding the key strings.
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 use std::hint::black_box;
 use std::pin::Pin;
@@ -24,9 +24,9 @@ use tokio::time::Instant;
 const OLD: Md5 = Md5([1; 16]);
 const NEW: Md5 = Md5([2; 16]);
 const SIZES: [usize; 3] = [10, 100_000, 1_000_000];
-/// Announcements measured at each size.
+/// Notifications measured at each size.
 const ROUNDS: usize = 4_000;
-/// More than the caches hold.
+/// Larger than the CPU caches.
 const FLUSH_BYTES: usize = 96 << 20;
 
 fn main() {
@@ -37,7 +37,7 @@ fn main() {
             let [keys, polls, keys_of_each] = numbers[..] else { return };
             println!("{}", measure_bytes(keys, polls, keys_of_each));
         }
-        // `cargo test --all-targets` builds this and must not wait for it.
+        // `cargo test --all-targets` also runs this binary, without `--bench`.
         Some("--bench") => {
             print_bytes();
             print_with_tasks();
@@ -80,17 +80,18 @@ impl Node {
         self.polls.close();
     }
 
-    /// A held poll that was looked at once, so that it waits.
+    /// Opens a long poll and polls its future once, so that it is waiting.
     fn hold(&self, keys: Vec<PolledKey>) -> Pin<Box<impl Future<Output = PollEnd> + use<>>> {
         let deadline = Instant::now() + Duration::from_secs(100_000);
-        let mut wait =
-            Box::pin(self.polls.open(keys, Labels::default()).expect("room").wait(deadline));
+        let mut wait = Box::pin(
+            self.polls.open(keys, Labels::default()).expect("has capacity").wait(deadline),
+        );
         assert!(wait.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         wait
     }
 }
 
-// Bytes
+// Memory
 
 fn resident_bytes() -> usize {
     let text = std::fs::read_to_string("/proc/self/statm").expect("Linux");
@@ -98,7 +99,8 @@ fn resident_bytes() -> usize {
     pages * 4096
 }
 
-/// Growth by `polls` polls of `each` keys out of `keys`; 0 polls: listeners of the bare index.
+/// Returns the RSS growth for `polls` long polls with `each` of `keys` keys. If `polls` is 0,
+/// registers listeners directly in the index.
 fn measure_bytes(keys: usize, polls: usize, each: usize) -> usize {
     let keys: Vec<GroupKey> = (0..keys).map(key).collect();
     let node = Node::new();
@@ -125,7 +127,7 @@ fn measured_apart(keys: usize, polls: usize, each: usize) -> f64 {
     String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number")
 }
 
-#[expect(clippy::cast_precision_loss, reason = "figures for people")]
+#[expect(clippy::cast_precision_loss, reason = "approximate values for display")]
 fn print_bytes() {
     for count in [100_000, 1_000_000] {
         let bytes = measured_apart(count, 0, 0) / count as f64;
@@ -148,9 +150,9 @@ fn print_bytes() {
     println!("further key, worst: {worst:.1} B (to reach: at most 64)");
 }
 
-// Time
+// Latency
 
-/// A node that holds polls of one key each, and the times measured there.
+/// A node with single-key long polls, and the latencies measured on it.
 struct Held<W> {
     node: Arc<Node>,
     keys: Vec<GroupKey>,
@@ -161,12 +163,13 @@ struct Held<W> {
 impl<W> Held<W> {
     fn new(count: usize, hold: impl Fn(&Arc<Node>, PolledKey) -> W) -> Self {
         let node = Node::new();
-        // Waiters bring keys of their own, as requests do.
+        // Each waiter allocates its own key, as a real request does.
         let waits = (0..count).map(|number| hold(&node, polled(&key(number)))).collect();
         Self { node, keys: (0..count).map(key).collect(), waits, times: Vec::new() }
     }
 
-    /// A key in an order that no cache foresees, read as a writer just did, with its wait.
+    /// Returns the next key and its waiter, in an order that defeats prefetching. Reads the key
+    /// first, as a writer would have.
     fn next(&mut self, round: usize) -> Option<(&Arc<Node>, &GroupKey, &mut W)> {
         let number = round * 7_368_787 % self.keys.len();
         let key = self.keys.get(number)?;
@@ -175,7 +178,8 @@ impl<W> Held<W> {
     }
 }
 
-/// Sizes are measured in turns, so that what else the machine does meets all of them.
+/// Prints the median latency of each size. Sizes are measured in rotation, so that background load
+/// affects all of them equally.
 fn print_ratios<W>(what: &str, held: &mut [Held<W>]) {
     let times: Vec<(usize, Duration)> = held
         .iter_mut()
@@ -193,7 +197,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
     times.get(times.len() / 2).copied().unwrap_or_default()
 }
 
-/// From queueing to the end of the wait, all on this thread and without a scheduler.
+/// Measures from queueing a change to the end of the wait, on this thread and without a scheduler.
 fn print_bare() {
     let mut flush = vec![0_u64; FLUSH_BYTES / 8];
     let mut context = Context::from_waker(Waker::noop());
@@ -224,7 +228,7 @@ fn print_bare() {
 fn spawn_poll(runtime: &Runtime, node: &Arc<Node>, polled: PolledKey, done: &Sender<Duration>) {
     let (node, done) = (Arc::clone(node), done.clone());
     runtime.spawn(async move {
-        // Refused only at the end of a measurement.
+        // Opening fails only at the end of a measurement.
         let Ok(poll) = node.polls.open(vec![polled], Labels::default()) else { return };
         let end = poll.wait(Instant::now() + Duration::from_secs(100_000)).await;
         if let PollEnd::Changed { change, .. } = end {
@@ -240,7 +244,7 @@ fn spawn_announcer(runtime: &Runtime, node: &Arc<Node>) {
 }
 
 fn wait_for_listeners(node: &Node, count: usize) {
-    // Nothing is told of a registration: the index is looked at until all are there.
+    // Registration emits no event, so poll the index until all listeners are present.
     let end = Instant::now() + Duration::from_secs(30);
     while node.index.listeners() < count {
         assert!(Instant::now() < end, "{count} listeners");
@@ -252,8 +256,8 @@ fn runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(2).enable_time().build().expect("runs")
 }
 
-/// The way of a real change: queued by a thread of its own, announced by a task, answered by the
-/// task that held the poll.
+/// Measures the production path: a separate thread queues the change, one task dispatches it, and
+/// the long poll's task receives it.
 fn print_with_tasks() {
     let runtime = runtime();
     let (done, ends) = channel();
@@ -277,7 +281,7 @@ fn print_with_tasks() {
     all.iter().for_each(|held| held.node.close());
 }
 
-/// Until the last waiter of one key has its end.
+/// Measures the time until the last waiter of one key is notified.
 fn print_hot_key() {
     for count in [1_000, 10_000, 100_000] {
         let (runtime, node) = (runtime(), Node::new());

@@ -1,4 +1,5 @@
-//! All that can be proposed: one variant for each replicated write. What is in it is said where its kind is.
+//! Raft commands: one variant per replicated write. The payload types are defined in
+//! [`crate::kind`].
 
 use crate::content::Md5;
 use crate::key::GroupKey;
@@ -10,53 +11,54 @@ pub use crate::kind::namespace::{RemoveNamespace, SetNamespace};
 use crate::time::Stamp;
 pub use crate::write::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, Writer};
 
-/// The feature level from which on a publish can leave the type as it is.
+/// Minimum feature level at which a publish can keep the stored content type.
 pub const KEEPING_LEVEL: u32 = 7;
 
 /// A replicated write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Publish a configuration.
+    /// Publishes a config.
     Publish(Publish),
-    /// Remove a configuration.
+    /// Removes a config.
     Remove(Remove),
-    /// Raise the cluster's feature level. Level 2.
+    /// Raises the cluster's feature level. Requires level 2.
     Raise {
-        /// The new level; a lower one than there is changes nothing.
+        /// The new level. A value below the current level has no effect.
         level: u32,
     },
-    /// Give a new cluster its first feature level, and its mode of access the value that says that nobody has
-    /// chosen one. Where a level was raised before, or the cluster was at work without one, only that is
-    /// raised. Level 7.
+    /// Bootstraps a new cluster: sets its first feature level and records that no auth mode has
+    /// been chosen. In a cluster that already has a level, or was in use without one, only raises
+    /// the level. Requires level 7.
     Found {
-        /// The level.
+        /// The initial feature level.
         level: u32,
     },
-    /// Remember node ids that never take part again. Level 2.
+    /// Records node IDs that must never rejoin. Requires level 2.
     Retire {
-        /// The ids.
+        /// The retired node IDs.
         nodes: Vec<u64>,
     },
-    /// Changes nothing: each replica remembers its state at this revision. Level 2.
+    /// Changes nothing, but makes each replica record its state at this revision for comparison.
+    /// Requires level 2.
     Checkpoint,
-    /// Publish a gray release. Level 3.
+    /// Publishes a gray release. Requires level 3.
     PublishGray(PublishGray),
-    /// End a gray release. Level 3.
+    /// Removes a gray release. Requires level 3.
     RemoveGray(RemoveGray),
-    /// Create or edit a namespace. Level 3.
+    /// Creates or updates a namespace. Requires level 3.
     SetNamespace(SetNamespace),
-    /// Remove a namespace. Level 3.
+    /// Removes a namespace. Requires level 3.
     RemoveNamespace(RemoveNamespace),
-    /// Remove old history records. Level 3.
+    /// Removes old history entries. Requires level 3.
     TrimHistory(TrimHistory),
-    /// Publish and remove several configurations, all or none. Level 3.
+    /// Publishes and removes several configs atomically. Requires level 3.
     Changes(Vec<ChangeItem>),
-    /// Check and write several cells, all or none. Level 4.
+    /// Checks and writes several KV entries in one transaction. Requires level 4.
     WriteCells(Vec<CellWrite>),
 }
 
 impl Command {
-    /// The feature level from which on it may be proposed.
+    /// Returns the minimum feature level at which this command may be proposed.
     #[must_use]
     pub fn level(&self) -> u32 {
         let of = |presence: Presence, cause: Cause| {
@@ -87,22 +89,22 @@ impl Command {
     }
 }
 
-/// One log entry's payload.
+/// The payload of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// Its name.
+    /// The ID used for deduplication.
     pub id: ProposalId,
-    /// The leader's stamp.
+    /// The leader's timestamp.
     pub time: Stamp,
-    /// The write.
+    /// The command to apply.
     pub command: Command,
 }
 
-/// What one applied entry made different for listeners.
+/// A config change that listeners may need to be notified of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeEvent {
-    /// The configuration.
+    /// The changed config.
     pub key: GroupKey,
-    /// The formal md5 after the change, `None` when there is none.
+    /// The MD5 of the formal content after the change, or `None` if the config does not exist.
     pub md5: Option<Md5>,
 }

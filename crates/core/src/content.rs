@@ -1,24 +1,25 @@
-//! What a configuration holds: its bytes, their md5 and the declared type.
+//! The MD5 digest and the declared type of a config's content.
 
 use std::fmt;
 
 use md5::{Digest, Md5 as Hasher};
 
-/// Largest content, in UTF-16 units as the reference counts (`maxContent`).
+/// Maximum content length, in UTF-16 code units as Nacos counts it (`maxContent`).
 pub const MAX_CONTENT_UNITS: usize = 10 * 1024 * 1024;
 
-/// An md5 digest. The wire form is 32 lower-case hexadecimal digits.
+/// An MD5 digest. Its wire form is 32 lowercase hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Md5(pub [u8; 16]);
 
 impl Md5 {
-    /// The digest of these bytes. About 650 MB/s: never call it in apply.
+    /// Computes the digest of `bytes`. Runs at about 650 MB/s, so never hash config content in
+    /// apply.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(Hasher::digest(bytes).into())
     }
 
-    /// Reads 32 hexadecimal digits, lower case only, as clients send them.
+    /// Parses 32 lowercase hexadecimal digits, as clients send them.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.as_bytes();
@@ -43,7 +44,7 @@ const fn hex_value(digit: u8) -> Option<u8> {
 }
 
 impl Md5 {
-    /// Its written form.
+    /// Returns the digest as 32 lowercase hexadecimal digits.
     #[must_use]
     pub fn digits(&self) -> [u8; 32] {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -68,11 +69,11 @@ impl fmt::Debug for Md5 {
     }
 }
 
-/// Declared type of a content. The numbers are those of `record.proto`.
+/// The declared type of a config's content. The numbers match `record.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum ContentType {
-    /// `text`: also what an unknown or blank type becomes on publish.
+    /// `text`. A publish with an unknown or blank type also gets this type.
     #[default]
     Text = 0,
     /// `properties`
@@ -103,19 +104,19 @@ impl ContentType {
         Self::Unset,
     ];
 
-    /// The wire's name, case-sensitive.
+    /// Parses a Nacos type name, case-sensitively.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 
-    /// The same; anything else is `text`.
+    /// Parses a Nacos type name, and falls back to `text` for an unknown name.
     #[must_use]
     pub fn parse_or_text(name: &str) -> Self {
         Self::parse(name).unwrap_or_default()
     }
 
-    /// The wire's name.
+    /// Returns the Nacos type name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -130,13 +131,13 @@ impl ContentType {
         }
     }
 
-    /// The number kept in records.
+    /// Returns the number stored in records.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
     }
 
-    /// The type of a record's number; a number from a newer release is `text`.
+    /// Returns the type for a stored number. An unknown number from a newer release yields `text`.
     #[must_use]
     pub fn from_code(code: u32) -> Self {
         Self::ALL.into_iter().find(|kind| u32::from(kind.code()) == code).unwrap_or_default()

@@ -1,9 +1,9 @@
-//! Places where a process can be made to end at once, so that a test sees what a crash there
-//! leaves behind: `tests/cluster/crash.rs` and `backup.rs` name them, and those of the history
-//! `store/disk/tests/cleaning.rs`. Nothing at all in a release build.
+//! Failpoints that abort the process, so that tests can check crash recovery. They are used by the
+//! cluster's crash and backup tests and by the history compaction tests. Release builds compile
+//! them out.
 
-/// Ends the process, as a crash does, if the variable `QUORATE_CRASH_AT` has this name:
-/// `name` at the first time, `name:3` at the third.
+/// Aborts the process if `QUORATE_CRASH_AT` names this failpoint. `name` aborts on the first hit,
+/// `name:3` on the third.
 #[cfg(debug_assertions)]
 pub fn point(name: &str) {
     use std::sync::OnceLock;
@@ -24,7 +24,7 @@ pub fn point(name: &str) {
     }
 }
 
-/// Nothing.
+/// Does nothing in a release build.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn point(_name: &str) {}

@@ -1,6 +1,7 @@
-//! Opening files while there are none left. The process and the system have a limit of open files, and
-//! what is over it passes as a full disk does: it is no reason to end a node or to give a file up.
-//! And what a new file system has in it, and reading a file in parts.
+//! File I/O helpers: retrying opens, detecting an empty volume, and positional reads.
+//!
+//! File descriptor exhaustion is temporary, like a full disk. It must not stop a node or cause a
+//! file to be discarded.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,18 +12,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// Between two tries.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Ten minutes, then the error counts.
+/// With `PAUSE`, this retries for ten minutes.
 const TRIES: u32 = 6000;
 
-/// What some file systems have in their root, for their own use.
+/// The directory that some file systems create in their root.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
-/// Whether a folder has nothing but what a new file system has.
+/// Returns whether a directory is empty, ignoring `lost+found`.
 ///
 /// # Errors
-/// The file system's.
+/// Returns an error if the directory cannot be read.
 pub fn is_bare(folder: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(folder)? {
         if entry?.file_name() != LOST_AND_FOUND {
@@ -32,19 +33,19 @@ pub fn is_bare(folder: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Whether a call failed because this process or the system has too many open files.
+/// Returns whether `error` means that the process or the system has too many open files.
 #[must_use]
 pub fn are_used_up(error: &io::Error) -> bool {
-    // The same numbers on Linux, macOS and the BSDs.
+    // The values are the same on Linux, macOS and the BSDs.
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
-/// Opens a file, and waits while there is none left. Blocks.
+/// Calls `open`, and retries while file descriptors are exhausted. Blocks.
 ///
 /// # Errors
-/// Any other error at once; that one after ten minutes.
+/// Returns "too many open files" after ten minutes, and any other error immediately.
 pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for tried in 0..TRIES {
         match open() {
@@ -52,7 +53,7 @@ pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
                 if tried == 0 {
                     tracing::warn!(%error, "cannot open a file: too many open files; retrying");
                 }
-                // The system tells nobody when a file is free again.
+                // There is no notification when a descriptor becomes free, so poll.
                 sleep(PAUSE);
             }
             opened => return opened,
@@ -61,10 +62,10 @@ pub fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     open()
 }
 
-/// A part of a file: fewer bytes than asked for at its end only. Blocking.
+/// Reads `length` bytes at `offset`. Returns fewer only at the end of the file. Blocks.
 ///
 /// # Errors
-/// The file system's.
+/// Returns any I/O error.
 pub fn read_part(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
     let mut part = vec![0; length];
     let read = read_into(file, &mut part, offset)?;
@@ -72,10 +73,11 @@ pub fn read_part(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
     Ok(part.into())
 }
 
-/// Fills a buffer from a place in a file. How many bytes there were: fewer at its end only. Blocking.
+/// Fills `buffer` from `offset` and returns the number of bytes read, which is less than the
+/// buffer's length only at the end of the file. Blocks.
 ///
 /// # Errors
-/// The file system's.
+/// Returns any I/O error.
 pub fn read_into(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut read = 0;
     while let Some(rest) = buffer.get_mut(read..)
@@ -84,7 +86,7 @@ pub fn read_into(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
         match file.read_at(rest, offset + read as u64) {
             Ok(0) => break,
             Ok(more) => read += more,
-            // As the standard library's own loops do.
+            // Retry, as `read_exact` does.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }

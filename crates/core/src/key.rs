@@ -1,26 +1,26 @@
-//! Identity of a configuration: namespace, group and data id, and the group key made of them.
+//! Config identifiers: namespace, group, data ID, and the group key that combines them.
 //!
-//! Only the character sets and lengths that no dialect may exceed live here. The texts of the
-//! refusals belong to the dialects, which match on [`InvalidKey`].
+//! This module enforces only the character set and length limits common to all protocols. Each
+//! protocol maps [`InvalidKey`] to its own error text.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The namespace that a blank name means.
+/// The namespace used when a request leaves it blank.
 pub const PUBLIC_NAMESPACE: &str = "public";
 
-/// Separates the parts inside a [`GroupKey`]; no part can hold it.
+/// Separates the parts of a [`GroupKey`]. No part may contain it.
 const SEPARATOR: char = '\u{2}';
 
-/// Which part of a key was refused.
+/// A part of a config key, used to report validation errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyPart {
     /// The namespace (`tenant`, `namespaceId`).
     Namespace,
     /// The group.
     Group,
-    /// The data id.
+    /// The data ID.
     DataId,
 }
 
@@ -34,27 +34,27 @@ impl std::fmt::Display for KeyPart {
     }
 }
 
-/// Why a part of a key was refused.
+/// A validation error in one part of a config key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKey {
-    /// Nothing but white space.
+    /// The part is empty or contains only whitespace.
     #[error("{0} must not be blank")]
     Blank(KeyPart),
-    /// A character outside letters, digits and `_-.:`.
+    /// The part contains a character other than letters, digits and `_-.:`.
     #[error("{0} contains an illegal character: use only letters, digits, _ - . and :")]
     Character(KeyPart),
-    /// Longer than the limit, in characters.
+    /// The part exceeds its length limit.
     #[error("{part} is longer than {limit} characters")]
     TooLong {
-        /// The part.
+        /// The invalid part.
         part: KeyPart,
-        /// Its limit in characters.
+        /// The limit, in characters.
         limit: usize,
     },
 }
 
 impl InvalidKey {
-    /// The part that was refused.
+    /// Returns the invalid part.
     #[must_use]
     pub const fn part(&self) -> KeyPart {
         match self {
@@ -63,11 +63,11 @@ impl InvalidKey {
     }
 }
 
-/// Whether a text may be this part of a key.
+/// Validates `text` as the given part of a key.
 fn check_part(part: KeyPart, text: &str, limit: usize) -> Result<(), InvalidKey> {
     let is_plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
-    // Nearly all are: one look at each byte tells.
+    // Fast path: nearly all keys are plain ASCII.
     if (1..=limit).contains(&text.len()) && text.bytes().all(is_plain) {
         return Ok(());
     }
@@ -83,7 +83,7 @@ fn check_part(part: KeyPart, text: &str, limit: usize) -> Result<(), InvalidKey>
     Ok(())
 }
 
-/// Whether a key may hold this character: a Unicode letter or digit, or one of `_-.:`.
+/// Returns whether a key may contain `c`: a Unicode letter or digit, or one of `_-.:`.
 #[must_use]
 pub fn is_key_character(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | ':')
@@ -106,18 +106,18 @@ macro_rules! key_type {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Longest accepted text, in characters.
+            /// Maximum length, in characters.
             pub const MAX_CHARS: usize = $limit;
 
-            /// Checks and keeps a text.
+            /// Validates and stores `text`.
             ///
             /// # Errors
-            /// [`InvalidKey`] says which part is wrong and how.
+            /// Returns [`InvalidKey`] if it is blank, too long or contains an illegal character.
             pub fn parse(text: &str) -> Result<Self, InvalidKey> {
                 check_part($part, text, Self::MAX_CHARS).map(|()| Self(Arc::from(text)))
             }
 
-            /// The text as given.
+            /// Returns the original string.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -129,36 +129,37 @@ macro_rules! key_type {
 }
 
 key_type!(
-    /// Namespace: 1 to 128 characters; blank means [`PUBLIC_NAMESPACE`], which the edge maps.
+    /// A namespace ID of 1 to 128 characters. The API layer maps a blank ID to
+    /// [`PUBLIC_NAMESPACE`].
     NamespaceId, KeyPart::Namespace, 128
 );
 key_type!(
-    /// Group: 1 to 128 characters.
+    /// A group name of 1 to 128 characters.
     Group, KeyPart::Group, 128
 );
 key_type!(
-    /// Data id: 1 to 256 characters.
+    /// A data ID of 1 to 256 characters.
     DataId, KeyPart::DataId, 256
 );
 
 impl NamespaceId {
-    /// The namespace of clients that name none.
+    /// Returns the default namespace.
     #[must_use]
     pub fn public() -> Self {
         Self(Arc::from(PUBLIC_NAMESPACE))
     }
 
-    /// Blank text is the public namespace; anything else is trimmed and parsed.
+    /// Trims and parses `text`. A blank string yields the public namespace.
     ///
     /// # Errors
-    /// [`InvalidKey`] as [`NamespaceId::parse`].
+    /// Returns [`InvalidKey`] as [`NamespaceId::parse`] does.
     pub fn parse_or_public(text: &str) -> Result<Self, InvalidKey> {
         let text = text.trim();
         if text.is_empty() { Ok(Self::public()) } else { Self::parse(text) }
     }
 }
 
-/// Identity of a configuration. One shared allocation, ordered by namespace, group, data id.
+/// The key of a config, in one shared allocation. Keys sort by namespace, group, then data ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey(Arc<str>);
 
@@ -169,10 +170,10 @@ impl GroupKey {
         Self::joined([namespace.as_str(), group.as_str(), data_id.as_str()])
     }
 
-    /// Checks and joins the three parts. A blank namespace is the public one.
+    /// Validates and joins the three parts. A blank namespace means the public namespace.
     ///
     /// # Errors
-    /// [`InvalidKey`] of the first part that is refused: the namespace, the data id, the group.
+    /// Returns [`InvalidKey`] for the first invalid part, in the order namespace, data ID, group.
     pub fn parse(namespace: &str, group: &str, data_id: &str) -> Result<Self, InvalidKey> {
         let namespace = Some(namespace.trim()).filter(|text| !text.is_empty());
         let namespace = namespace.unwrap_or(PUBLIC_NAMESPACE);
@@ -197,29 +198,29 @@ impl GroupKey {
         Self(Arc::from(text))
     }
 
-    /// Before every key of a namespace and after those of namespaces before it, for ranges.
+    /// Returns a range bound that sorts just before all keys of `namespace`.
     #[must_use]
     pub fn first_of(namespace: &NamespaceId) -> Self {
         Self(Arc::from(format!("{namespace}{SEPARATOR}")))
     }
 
-    /// Behind every key of a namespace and before those of namespaces after it.
+    /// Returns a range bound that sorts just after all keys of `namespace`.
     #[must_use]
     pub fn end_of(namespace: &NamespaceId) -> Self {
-        // The character after the separator: no key can hold it.
+        // U+0003 follows the separator and cannot occur in a key.
         Self(Arc::from(format!("{namespace}\u{3}")))
     }
 
-    /// As [`Self::first_of`], of a group in a namespace.
+    /// Returns a range bound that sorts just before all keys of `group` in `namespace`.
     #[must_use]
     pub fn first_of_group(namespace: &NamespaceId, group: &Group) -> Self {
         Self(Arc::from(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}")))
     }
 
-    /// Reads the form that [`GroupKey::as_str`] gives, as stored in records.
+    /// Parses the stored form returned by [`GroupKey::as_str`].
     ///
     /// # Errors
-    /// [`InvalidKey`] when a part is missing or refused.
+    /// Returns [`InvalidKey`] if a part is missing or invalid.
     pub fn from_record(text: &str) -> Result<Self, InvalidKey> {
         let mut parts = text.split(SEPARATOR);
         Self::check([(); 3].map(|()| parts.next().unwrap_or_default()))?;
@@ -229,16 +230,16 @@ impl GroupKey {
         Ok(Self(Arc::from(text)))
     }
 
-    /// Namespace, group and data id as one text with separators; the form records keep.
+    /// Returns the stored form: namespace, group and data ID, joined by separators.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Namespace, group and data id.
+    /// Returns the namespace, group and data ID.
     #[must_use]
     pub fn parts(&self) -> [&str; 3] {
-        // A separator is one byte: looking at bytes is cheaper than at characters.
+        // The separator is a single byte, and scanning bytes is faster than scanning characters.
         let mut ends =
             self.0.bytes().enumerate().filter(|(_, byte)| char::from(*byte) == SEPARATOR);
         let mut end = || ends.next().map_or(self.0.len(), |(at, _)| at);
@@ -251,19 +252,19 @@ impl GroupKey {
         self.parts().get(index).copied().unwrap_or_default()
     }
 
-    /// The namespace.
+    /// Returns the namespace ID.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.part(0)
     }
 
-    /// The group.
+    /// Returns the group name.
     #[must_use]
     pub fn group(&self) -> &str {
         self.part(1)
     }
 
-    /// The data id.
+    /// Returns the data ID.
     #[must_use]
     pub fn data_id(&self) -> &str {
         self.part(2)
@@ -273,9 +274,9 @@ impl GroupKey {
 impl FromStr for GroupKey {
     type Err = InvalidKey;
 
-    /// Reads the wire's group key: `dataId+group`, in the public namespace, or
-    /// `dataId+group+namespace`. Its escapes need no decoding: what they stand for cannot be in a
-    /// key.
+    /// Parses a Nacos group key: `dataId+group+namespace`, or `dataId+group` for the public
+    /// namespace. Escapes are not decoded, because the characters that they represent are illegal
+    /// in a key.
     fn from_str(text: &str) -> Result<Self, InvalidKey> {
         let mut parts = text.splitn(3, '+');
         let mut next = || parts.next().unwrap_or_default();
@@ -290,7 +291,7 @@ impl fmt::Debug for GroupKey {
     }
 }
 
-/// The wire's group key: `dataId+group+namespace` with `+` and `%` escaped.
+/// Formats the Nacos group key: `dataId+group+namespace`, with `+` and `%` escaped.
 impl fmt::Display for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let escape = |text: &str| text.replace('%', "%25").replace('+', "%2B");

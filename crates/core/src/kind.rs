@@ -1,7 +1,8 @@
-//! Kinds of data, one module each: its values, its apply, its rows on disk and in snapshots.
+//! The data model. Each module defines one kind of replicated data: its types, its apply logic, and
+//! its row encoding for the disk and snapshots.
 //!
-//! Adding a kind touches its module, its variants in [`crate::command::Command`] and the two
-//! matches in [`crate::store`] that route commands and rows.
+//! A new kind needs a module here, variants in [`crate::command::Command`], and arms in the two
+//! matches in [`crate::store`] that dispatch commands and rows.
 
 pub mod cell;
 pub mod cluster;

@@ -1,8 +1,17 @@
-//! State and waiting of Quorate: domain types, the datum store, the watch index and long polls.
+//! Quorate's data model and state machine, the ephemeral instance registry, and change
+//! notification.
 //!
-//! This crate knows nothing of Raft, HTTP, gRPC or sockets, and reads no clock inside apply:
-//! [`store::Store::apply`] is a pure function of (state, revision, command, leader's time), so that
-//! every replica computes the same state and the same state hash.
+//! This crate does not depend on Raft, HTTP, gRPC or sockets. [`store::Store::apply`] is a pure
+//! function of the state, revision, command and leader's timestamp, so every replica computes the
+//! same state and state hash.
+//!
+//! - [`key`], [`content`], [`time`], [`kind`]: identifiers, timestamps and the replicated data
+//!   model.
+//! - [`command`], [`record`]: Raft commands and their encoding.
+//! - [`store`]: the in-memory state, its on-disk copy and snapshot files.
+//! - [`naming`]: ephemeral service instances, replicated without Raft.
+//! - [`watch`], [`poll`], [`subscribe`]: the listener index, long polls and gRPC subscribers.
+//! - [`files`], [`removal`], [`crash`]: file I/O helpers and test failpoints.
 
 pub mod command;
 pub mod content;

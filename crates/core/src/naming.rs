@@ -1,8 +1,8 @@
-//! Ephemeral instances of services: they live with the node that holds their client, and every node
-//! has a copy of every other node's. No majority and no disk is waited for.
+//! Ephemeral service instances. The node that serves a client owns that client's instances, and
+//! every other node keeps a replica. Writes wait for neither a quorum nor the disk.
 //!
-//! What the cluster agrees upon of services (operators' words, persistent instances) is in cells
-//! ([`crate::kind::cell`]); the edge puts both together.
+//! Naming data replicated by Raft (metadata overrides and persistent instances) is in the KV store,
+//! [`crate::kind::cell`]. The server merges the two.
 
 pub mod instance;
 pub mod key;

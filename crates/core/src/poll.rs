@@ -1,16 +1,16 @@
-//! One long poll: register, compare, wait.
+//! Long polling.
 //!
-//! The order of use, which loses no change (see [`crate::watch`]):
+//! Use these steps in order, so that no change is missed (see [`crate::watch`]):
 //!
-//! 1. [`PollService::open`] registers the keys;
-//! 2. [`Poll::changed`] compares them with the store: if anything differs, answer that at once;
-//! 3. [`Poll::wait`] holds until a change, the deadline or the end of the server.
+//! 1. [`PollService::open`] registers the keys.
+//! 2. [`Poll::changed`] compares them with the store. If any differs, respond immediately.
+//! 3. [`Poll::wait`] waits for a change, the deadline or server shutdown.
 //!
-//! Dropping a poll, or its future, at any moment frees all it holds: that is what a disconnect
-//! does. Announcer, deadline, [`PollService::close`] and drop meet at the poll's slot, whose first
-//! end counts, so a poll is answered once.
+//! Dropping a poll or its future, as a disconnect does, frees all its resources. Notifications, the
+//! deadline, [`PollService::close`] and drop all go through the poll's slot. The first result wins,
+//! so a poll completes only once.
 //!
-//! The caller drives two futures beside the polls: [`PollService::run_deadlines`] and
+//! The caller must also drive [`PollService::run_deadlines`] and
 //! [`crate::watch::AnnounceQueue::run`], which takes the service as its [`Waiters`].
 
 mod slots;
@@ -33,51 +33,51 @@ use crate::key::GroupKey;
 use crate::kind::gray::Labels;
 use crate::watch::{Announcement, ClientMd5, ListenerId, WaiterId, Waiters, WatchIndex, yield_now};
 
-/// Deadlines are kept in steps of this: never early, at most this late.
+/// Deadline resolution. A deadline never fires early, and fires at most this late.
 const TICK: Duration = Duration::from_millis(100);
 
 const SHARD_BITS: u32 = 4;
 const SHARDS: u32 = 1 << SHARD_BITS;
-/// Bits of a poll's number inside its shard. The highest bit of a waiter's number is left for
-/// another kind of waiter.
+/// Bits of a poll's index within its shard. The highest bit of a waiter ID is reserved for
+/// subscribers.
 const SLOT_BITS: u32 = 31 - SHARD_BITS;
 
-/// Polls ended under one lock.
+/// Maximum polls expired per lock acquisition.
 const STEP: usize = 256;
 
-/// One key of a poll.
+/// One key of a long poll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolledKey {
-    /// The key.
+    /// The config's key.
     pub key: GroupKey,
-    /// What the client has.
+    /// The MD5 that the client sent.
     pub md5: ClientMd5,
-    /// Comes back with the change of this key; means what the caller decides.
+    /// An opaque value that is returned when this key changes.
     pub tag: u8,
 }
 
-/// How much a [`PollService`] accepts.
+/// The limits of a [`PollService`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
-    /// Polls at one time.
+    /// Maximum number of concurrent polls.
     pub polls: usize,
-    /// Keys of all polls together.
+    /// Maximum number of keys across all polls.
     pub keys: usize,
 }
 
-/// Why a poll was not accepted; nothing is held.
+/// The reason that a long poll was rejected. A rejected poll holds no resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PollRefused {
-    /// As many polls are held as this node may hold.
+    /// The node has reached its limit of concurrent polls.
     #[error("too many long polls: the limit is {limit}")]
     Polls {
-        /// The capacity.
+        /// The poll limit.
         limit: usize,
     },
-    /// The keys of all polls would be more than this node may hold.
+    /// The poll would exceed the node's total key limit.
     #[error("too many keys in long polls: the limit is {limit}")]
     Keys {
-        /// The capacity.
+        /// The key limit.
         limit: usize,
     },
     /// The server is stopping.
@@ -85,10 +85,10 @@ pub enum PollRefused {
     Closed,
 }
 
-/// How a wait ended.
+/// The result of waiting on a long poll.
 #[derive(Debug, Clone)]
 pub enum PollEnd {
-    /// A key changed to something that the client does not have.
+    /// A key changed and now differs from the client's MD5.
     Changed {
         /// The key and its new state, shared with the other waiters.
         change: Arc<Announcement>,
@@ -101,26 +101,27 @@ pub enum PollEnd {
     Closed,
 }
 
-/// All held polls of a node, with their deadlines and limits.
+/// All open long polls of a node, with their deadlines and limits.
 #[derive(Debug)]
 pub struct PollService {
     index: Arc<WatchIndex>,
     capacity: Capacity,
-    /// Tick 0.
+    /// The time of tick 0.
     start: Instant,
     shards: [Mutex<Slots>; SHARDS as usize],
     next_shard: AtomicU32,
     held: AtomicUsize,
     named: AtomicUsize,
     closed: AtomicBool,
-    /// The tick that [`PollService::run_deadlines`] sleeps until; [`NEVER`] while it looks.
+    /// The tick that [`PollService::run_deadlines`] sleeps until, or [`NEVER`] while it searches
+    /// for the next deadline.
     sleeping_until: AtomicU32,
-    /// A deadline before that tick was set.
+    /// Signaled when a deadline before `sleeping_until` is set.
     earlier: Notify,
 }
 
 impl PollService {
-    /// A service without polls. `start` is now: deadlines are counted from it.
+    /// Creates a service without polls. `start` is the current time, from which ticks are counted.
     #[must_use]
     pub fn new(index: Arc<WatchIndex>, capacity: Capacity, start: Instant) -> Arc<Self> {
         Arc::new(Self {
@@ -137,11 +138,11 @@ impl PollService {
         })
     }
 
-    /// Registers a poll under all its keys, which may be none, for a client with these labels.
-    /// Compare after this.
+    /// Registers a poll for `keys`, which may be empty. Compare with the store after this call, not
+    /// before.
     ///
     /// # Errors
-    /// [`PollRefused`] when the node holds as much as it may, or is stopping.
+    /// Returns [`PollRefused`] if a limit is reached or the server is stopping.
     pub fn open(
         self: &Arc<Self>,
         keys: Vec<PolledKey>,
@@ -158,7 +159,7 @@ impl PollService {
         let shard = self.next_shard.fetch_add(1, Ordering::Relaxed) % SHARDS;
         let slot = {
             let mut slots = self.shard(shard).lock();
-            // Read under the lock: `close` sets it before it visits this shard.
+            // Read the flag under the lock: `close` sets it before it locks this shard.
             if self.closed.load(Ordering::SeqCst) {
                 Err(PollRefused::Closed)
             } else {
@@ -181,12 +182,12 @@ impl PollService {
         Ok(poll)
     }
 
-    /// Ends polls whose deadline has passed, until [`PollService::close`]. Sleeps while no
-    /// deadline is due.
+    /// Expires polls at their deadlines until [`PollService::close`] is called. Sleeps while none
+    /// is due.
     pub async fn run_deadlines(&self) {
         let mut wakers = Vec::new();
         while !self.closed.load(Ordering::SeqCst) {
-            // While this reads NEVER, every new deadline leaves a permit: none is overlooked.
+            // While this is NEVER, every new deadline signals `earlier`, so none is missed.
             self.sleeping_until.store(NEVER, Ordering::SeqCst);
             let first = self.shards.iter().filter_map(|slots| slots.lock().first_tick()).min();
             let Some(first) = first else {
@@ -194,8 +195,8 @@ impl PollService {
                 continue;
             };
             self.sleeping_until.store(first, Ordering::SeqCst);
-            // Either way out leads to a sweep, so that a stream of new deadlines cannot put off
-            // the old ones.
+            // Sweep after a signal as well as after the timeout, so that a stream of new deadlines
+            // cannot postpone the old ones.
             drop(timeout_at(self.start + TICK * first, self.earlier.notified()).await);
             let now = Instant::now().saturating_duration_since(self.start);
             let now = u32::try_from(now.as_nanos() / TICK.as_nanos()).unwrap_or(NEVER - 1);
@@ -209,7 +210,7 @@ impl PollService {
         }
     }
 
-    /// Ends all held polls with [`PollEnd::Closed`] and accepts no more.
+    /// Completes all polls with [`PollEnd::Closed`] and rejects new ones.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let mut wakers = Vec::new();
@@ -220,25 +221,25 @@ impl PollService {
         self.earlier.notify_one();
     }
 
-    /// How many polls there are now.
+    /// Returns the number of open polls.
     #[must_use]
     pub fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// How many keys they name, each poll counted for itself.
+    /// Returns the total number of keys in all polls. A key counts once per poll.
     #[must_use]
     pub fn named_keys(&self) -> usize {
         self.named.load(Ordering::Relaxed)
     }
 
-    /// What this node may hold.
+    /// Returns the configured limits.
     #[must_use]
     pub const fn capacity(&self) -> Capacity {
         self.capacity
     }
 
-    /// Reads the labels of the client that holds this poll.
+    /// Calls `read` with the labels of the poll's client.
     pub(crate) fn with_labels<T>(
         &self,
         waiter: WaiterId,
@@ -267,12 +268,12 @@ impl PollService {
     }
 }
 
-/// A poll's number inside its shard.
+/// Returns a poll's index within its shard.
 const fn slot(number: u32) -> u32 {
     number & ((1 << SLOT_BITS) - 1)
 }
 
-/// Adds to a counter unless that passes the limit.
+/// Adds `more` to a counter. Returns false and changes nothing if the sum would exceed `limit`.
 fn reserve(counter: &AtomicUsize, more: usize, limit: usize) -> bool {
     let add = |now: usize| now.checked_add(more).filter(|sum| *sum <= limit);
     counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
@@ -298,18 +299,18 @@ impl Waiters for PollService {
     }
 }
 
-/// A registered poll. Dropping it frees everything.
+/// A registered long poll. Dropping it frees all its resources.
 #[derive(Debug)]
 pub struct Poll {
     service: Arc<PollService>,
     number: u32,
     named: usize,
     listeners: Listeners,
-    /// For the comparison; gone when the wait begins.
+    /// Needed only for the comparison, and freed when the wait begins.
     keys: Vec<PolledKey>,
 }
 
-/// The registrations of a poll. Most polls name one key or many, few name none.
+/// A poll's registrations in the watch index. A single key needs no allocation.
 #[derive(Debug)]
 enum Listeners {
     None,
@@ -338,23 +339,23 @@ impl Poll {
         if full { Err(PollRefused::Keys { limit: self.service.capacity.keys }) } else { Ok(()) }
     }
 
-    /// The keys as given to [`PollService::open`].
+    /// Returns the keys passed to [`PollService::open`].
     #[must_use]
     pub fn keys(&self) -> &[PolledKey] {
         &self.keys
     }
 
-    /// Compares with what the store has now: the positions in [`Poll::keys`] of those that
-    /// differ.
+    /// Compares the client's MD5s with `lookup`. Returns the indexes into [`Poll::keys`] of those
+    /// that differ.
     pub fn changed(&self, lookup: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<usize> {
         let differs = |polled: &PolledKey| !polled.md5.matches(lookup(&polled.key));
         let numbered = self.keys.iter().enumerate();
         numbered.filter(|(_, polled)| differs(polled)).map(|(index, _)| index).collect()
     }
 
-    /// Holds until a key changes, the deadline passes (at most 100 ms late) or the service
-    /// closes. An end that came between [`PollService::open`] and this is not lost. The list of
-    /// keys is freed at once; all else when the future ends or is dropped.
+    /// Waits until a key changes, the deadline passes (at most 100 ms late) or the service closes.
+    /// Events since [`PollService::open`] are not lost. The key list is freed first, and everything
+    /// else when the future completes or is dropped.
     pub async fn wait(mut self, deadline: Instant) -> PollEnd {
         self.keys = Vec::new();
         self.service.arm(self.number, deadline);
@@ -376,7 +377,7 @@ impl Poll {
 
 impl Drop for Poll {
     fn drop(&mut self) {
-        // First out of the index: after that nobody can name the slot, and its number is free.
+        // Leave the index first. Nothing refers to the slot after that, so its ID can be reused.
         match std::mem::replace(&mut self.listeners, Listeners::None) {
             Listeners::None => {}
             Listeners::One(id) => self.service.index.unlisten(id),

@@ -1,6 +1,6 @@
-//! Commands as bytes: `proto/record.proto` on one side, the crate's types on the other.
+//! Protobuf encoding of commands and replies (`proto/record.proto`).
 //!
-//! Decoding accepts whatever an older release wrote and refuses what it does not know.
+//! Decoding accepts everything that an older release wrote, and rejects unknown record types.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -14,7 +14,7 @@ use crate::time::{LogTime, Stamp, SteadyTime};
 pub use crate::wire::RecordError;
 use crate::wire::{self, exact};
 
-/// A command without its proposal's head: what a proposer encodes and a follower forwards.
+/// Encodes a command without the proposal header. A follower forwards this form to the leader.
 #[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
     use wire::proposal::Command as Wire;
@@ -40,8 +40,8 @@ pub fn encode_command(command: &Command) -> Bytes {
     exact(&wire::Proposal { command: Some(body), ..wire::Proposal::default() })
 }
 
-/// Puts the head in front of an encoded command: the payload of a log entry, in one allocation of
-/// its exact size.
+/// Prepends the proposal header to an encoded command. Returns the log entry's payload in one
+/// exactly sized allocation.
 #[must_use]
 pub fn seal(id: ProposalId, time: Stamp, command: &[u8]) -> Bytes {
     let ProposalId { origin, nonce, sequence, floor } = id;
@@ -53,10 +53,10 @@ pub fn seal(id: ProposalId, time: Stamp, command: &[u8]) -> Bytes {
     buffer.freeze()
 }
 
-/// Reads a log entry's payload. The content is a slice of `bytes`, not a copy.
+/// Decodes a log entry's payload. The config content is a slice of `bytes`, not a copy.
 ///
 /// # Errors
-/// [`RecordError`] when this release cannot apply it.
+/// Returns [`RecordError`] if the payload is malformed or unknown to this release.
 pub fn decode_proposal(bytes: Bytes) -> Result<Proposal, RecordError> {
     let wire::Proposal { origin, nonce, sequence, floor, time_ms, steady_ms, command } =
         wire::Proposal::decode(bytes)?;
@@ -93,16 +93,16 @@ fn command_from_wire(command: wire::proposal::Command) -> Result<Command, Record
     })
 }
 
-/// A reply as bytes, for the answer to a forwarded proposal.
+/// Encodes the reply to a forwarded proposal.
 #[must_use]
 pub fn encode_reply(reply: Reply) -> Bytes {
     exact(&wire::Reply::from(reply))
 }
 
-/// Reads [`encode_reply`]'s bytes.
+/// Decodes the output of [`encode_reply`].
 ///
 /// # Errors
-/// [`RecordError`] when they are no reply.
+/// Returns [`RecordError`] if the bytes are not a valid reply.
 pub fn decode_reply(bytes: &[u8]) -> Result<Reply, RecordError> {
     wire::Reply::decode(bytes)?.try_into()
 }

@@ -1,30 +1,30 @@
-//! Removing large files a part at a time. A disk may discard what a file system frees, and does nothing
-//! else meanwhile: after gigabytes at one go the next syncs of the log would wait for seconds.
+//! Incremental deletion of large files. A disk may block while it discards (trims) freed blocks, so
+//! freeing gigabytes at once would stall Raft log syncs for seconds.
 //!
-//! What is to go gets another name and counts as gone. Whoever clears the folder, now or after the next
-//! start, cuts it off from its end.
+//! [`discard`] renames a file, which deletes it logically. [`clear`] then truncates it in steps,
+//! either right away or after the next start.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Names of what is to go end so, and before that have a number.
+/// Extension of discarded files, which are named `NAME.NUMBER.removed`.
 const SUFFIX: &str = "removed";
-/// Freed at a time.
+/// Bytes freed per step.
 pub const PART_BYTES: u64 = 16 << 20;
 
-/// Whether a name is that of something that is to go.
+/// Returns whether `path` names a discarded file or directory.
 #[must_use]
 pub fn is_discarded(path: &Path) -> bool {
     path.extension().is_some_and(|suffix| suffix == SUFFIX)
 }
 
-/// Gives a file or a folder the name of something that is to go, if it is there. Nobody may read it under
-/// its old name but through [`open`].
+/// Renames a file or directory for later deletion, if it exists. Concurrent readers must have
+/// opened it with [`open`].
 ///
 /// # Errors
-/// The file system's: it has its old name then.
+/// Returns any I/O error. The file then keeps its name.
 pub fn discard(path: &Path) -> io::Result<()> {
     let mut number = 0_u32;
     let mut target = numbered(path, number);
@@ -44,13 +44,14 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Opens a file that may be discarded meanwhile: it stays whole until this handle is closed.
+/// Opens a file that may be discarded concurrently. The file stays intact until the handle is
+/// closed.
 ///
 /// # Errors
-/// The file system's; `NotFound` when the file is on its way out.
+/// Returns `NotFound` if the file is being deleted, or any other I/O error.
 pub fn open(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
-    // An error: a file system without locks, see `cut_off`.
+    // Other errors mean that the file system does not support locks. See `cut_off`.
     let is_going = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
     if is_going || file.metadata()?.nlink() == 0 {
         return Err(io::ErrorKind::NotFound.into());
@@ -58,11 +59,11 @@ pub fn open(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Removes what was discarded in a folder, one after the other, but for what is still being read. `pace` is
-/// called after each part that was freed; an error of it ends the work. Blocks.
+/// Deletes the discarded files in `dir` one by one, except those still being read. Calls `pace`
+/// after each step; an `Interrupted` error from it stops the work. Blocks.
 ///
 /// # Errors
-/// The file system's, and that of `pace`.
+/// Returns any I/O error or error from `pace`.
 pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
     let mut found = Vec::new();
     match fs::read_dir(dir) {
@@ -77,9 +78,10 @@ pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result
     if found.is_empty() {
         return Ok(());
     }
-    // Else a loss of power could give a file that was cut off its old name back.
+    // Sync the renames first. Otherwise a power loss could restore the old name of a truncated
+    // file.
     File::open(dir)?.sync_all()?;
-    // One that cannot be removed keeps no other.
+    // A failure to delete one file must not block the others.
     let mut cleared = Ok(());
     for path in &found {
         match remove(path, pace) {
@@ -94,7 +96,7 @@ pub fn clear(dir: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result
     cleared
 }
 
-/// Whether it is gone: else it is being read.
+/// Deletes a file or directory. Returns false if it is still being read.
 fn remove(path: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<bool> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.is_dir() {
@@ -107,9 +109,9 @@ fn remove(path: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<b
         }
         return Ok(is_empty);
     }
-    // With a second name it is somebody else's as well, and nothing is freed.
+    // A file with another hard link is still in use, and unlinking it frees nothing.
     let is_large = metadata.is_file() && metadata.nlink() == 1 && metadata.len() > PART_BYTES;
-    // Its lock is held until it has no name: nobody may take what is left for all of it.
+    // Hold the lock until the file is unlinked, so that no reader opens the truncated file.
     let mut locked = None;
     if is_large {
         locked = cut_off(path, metadata.len(), pace)?;
@@ -123,7 +125,8 @@ fn remove(path: &Path, pace: &mut dyn FnMut() -> io::Result<()>) -> io::Result<b
     Ok(true)
 }
 
-/// Frees all but the beginning of a file, and gives it, locked. `None`: it is being read.
+/// Locks a file and truncates it down to its first part. Returns the locked file, or `None` if it
+/// is being read.
 fn cut_off(
     path: &Path,
     bytes: u64,
@@ -133,27 +136,29 @@ fn cut_off(
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Ok(None),
-        // Whether it is being read cannot be told: at one go, when its last reader is done.
+        // Without locks, readers cannot be detected. Skip truncation: the file is freed at once
+        // when its last reader closes it.
         Err(TryLockError::Error(_)) => return Ok(Some(file)),
     }
     free(&file, bytes, pace)?;
     Ok(Some(file))
 }
 
-/// Frees all but the beginning of a file that nobody reads. What the file system does not free so goes with the
-/// last name and handle. Blocks.
+/// Truncates a file that has no readers down to its first part, in steps. The remainder is freed
+/// with the file's last name and handle. Blocks.
 ///
 /// # Errors
-/// That of `pace`.
+/// Returns any error from `pace`.
 pub fn free(
     file: &File,
     mut bytes: u64,
     pace: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
     while bytes > PART_BYTES {
-        // Never inside a block: some file systems need a new one for that, and the disk may be full.
+        // Truncate at a block boundary. Otherwise some file systems allocate a new block, and the
+        // disk may be full.
         bytes = (bytes.div_ceil(PART_BYTES) - 1) * PART_BYTES;
-        // What is freed is discarded when the file system next writes its journal: not all at once.
+        // Freed blocks are discarded at the next journal commit, so force a commit after each step.
         if file.set_len(bytes).and_then(|()| file.sync_all()).is_err() {
             return Ok(());
         }
@@ -166,7 +171,7 @@ pub fn free(
 pub(crate) mod tests {
     use super::*;
 
-    /// Of what is in a folder, sorted.
+    /// Returns the sorted file names in `dir`.
     pub(crate) fn names(dir: &Path) -> Vec<String> {
         let entries = fs::read_dir(dir).unwrap();
         let mut names: Vec<_> =
@@ -175,7 +180,7 @@ pub(crate) mod tests {
         names
     }
 
-    /// A file of so many parts that takes no space.
+    /// Creates a sparse file of `parts` times `PART_BYTES`.
     fn make(path: &Path, parts: u64) {
         File::create(path).unwrap().set_len(parts * PART_BYTES).unwrap();
     }
@@ -202,7 +207,7 @@ pub(crate) mod tests {
             if freed == 4 { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
         });
         assert_eq!(stopped.unwrap_err().kind(), io::ErrorKind::Interrupted);
-        // As after the next start.
+        // Resume, as after a restart.
         let mut count = || {
             freed += 1;
             Ok(())

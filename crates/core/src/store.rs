@@ -1,8 +1,8 @@
-//! The datum store: the whole replicated state in memory, read by every node from its own copy.
+//! The in-memory store of the replicated state. Every node serves reads from its own copy.
 //!
-//! [`Store::apply`] is a pure function of (state, revision, proposal). One writer, the state
-//! machine, applies; readers take the lock for one look-up. Freezing for a snapshot is O(1): the
-//! maps are persistent and share their nodes.
+//! [`Store::apply`] is a pure function of the state, revision and proposal. The state machine is
+//! the only writer, and readers hold the lock for a single lookup. Taking a snapshot is O(1),
+//! because the maps are persistent data structures.
 
 pub mod disk;
 pub mod dump;
@@ -27,24 +27,24 @@ use crate::time::{LogTime, Revision};
 pub use state::{Applied, CellsSeen, Header, RowChange, State, StateBuilder};
 pub use stub::{Stub, Unreadable};
 
-/// The state of this node and the only way to it.
+/// This node's replicated state, behind a read-write lock.
 #[derive(Debug, Default)]
 pub struct Store {
     state: RwLock<State>,
     access: AtomicU64,
 }
 
-/// What a client sees of a configuration.
+/// The version of a config that a particular client receives.
 #[derive(Debug, Clone)]
 pub enum Seen {
-    /// What everybody gets who is in no rule.
+    /// The formal content, for clients that match no gray release.
     Formal(ConfigDatum),
-    /// A gray release, and the type of the formal content when there is one.
+    /// A gray release, with the type of the formal content if that exists.
     Gray(Arc<Gray>, Option<ContentType>),
 }
 
 impl Seen {
-    /// The content, shared with the store.
+    /// Returns the content without copying it.
     #[must_use]
     pub fn content(&self) -> Bytes {
         match self {
@@ -53,7 +53,7 @@ impl Seen {
         }
     }
 
-    /// Length of the content in bytes.
+    /// Returns the content length in bytes.
     #[must_use]
     pub fn content_bytes(&self) -> usize {
         match self {
@@ -62,7 +62,7 @@ impl Seen {
         }
     }
 
-    /// Of the content.
+    /// Returns the MD5 of the content.
     #[must_use]
     pub fn md5(&self) -> Md5 {
         match self {
@@ -71,7 +71,7 @@ impl Seen {
         }
     }
 
-    /// Declared type, of a release that of the formal content.
+    /// Returns the content type. A gray release uses the type of the formal content.
     #[must_use]
     pub fn content_type(&self) -> ContentType {
         match self {
@@ -80,7 +80,7 @@ impl Seen {
         }
     }
 
-    /// The leader's time of the last write.
+    /// Returns the time of the last write, by the leader's clock.
     #[must_use]
     pub fn modified(&self) -> LogTime {
         match self {
@@ -89,7 +89,7 @@ impl Seen {
         }
     }
 
-    /// `encryptedDataKey`
+    /// Returns the `encryptedDataKey`, or an empty string if there is none.
     #[must_use]
     pub fn encrypted_data_key(&self) -> String {
         match self {
@@ -98,7 +98,7 @@ impl Seen {
         }
     }
 
-    /// The rule that chose it.
+    /// Returns the gray rule that matched, or `None` for formal content.
     #[must_use]
     pub fn rule(&self) -> Option<&Rule> {
         match self {
@@ -108,18 +108,19 @@ impl Seen {
     }
 }
 
-/// What one node can say of its state, to be compared with another's at the same revision.
+/// A summary of the state, for comparing replicas at the same revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The last applied revision.
     pub revision: Revision,
-    /// Hash of everything replicated.
+    /// The hash of all replicated state.
     pub hash: [u8; 16],
-    /// Number of configurations.
+    /// The number of configs.
     pub configs: usize,
 }
 
-/// A proposal of which all was done that needs no lock: the long contents are where they will stay.
+/// A proposal whose large contents were copied into their final allocations before the store was
+/// locked.
 #[derive(Debug)]
 pub struct Drafted {
     proposal: Proposal,
@@ -127,7 +128,7 @@ pub struct Drafted {
 }
 
 impl Drafted {
-    /// The proposal.
+    /// Returns the proposal.
     #[must_use]
     pub const fn proposal(&self) -> &Proposal {
         &self.proposal
@@ -135,21 +136,21 @@ impl Drafted {
 }
 
 impl Store {
-    /// A store that starts from a loaded state.
+    /// Creates a store from a loaded state.
     #[must_use]
     pub const fn new(state: State) -> Self {
         Self { state: RwLock::new(state), access: AtomicU64::new(0) }
     }
 
-    /// The configuration and the revision that this node has applied.
+    /// Returns a config's formal version and this node's applied revision.
     #[must_use]
     pub fn config(&self, key: &GroupKey) -> (Option<ConfigDatum>, Revision) {
         let state = self.state.read();
         (state.config(key).cloned(), state.header().revision)
     }
 
-    /// What one client sees of a configuration, and the revision that this node has applied. Its labels are
-    /// asked for only where there are gray releases.
+    /// Returns the version of a config that a client should receive, and this node's applied
+    /// revision. Calls `labels` only if the config has gray releases.
     #[must_use]
     pub fn seen<'a>(
         &self,
@@ -168,13 +169,13 @@ impl Store {
         (seen, state.header().revision)
     }
 
-    /// The formal md5 of a configuration, if it exists.
+    /// Returns the MD5 of a config's formal content, if it exists.
     #[must_use]
     pub fn md5(&self, key: &GroupKey) -> Option<Md5> {
         self.state.read().config(key).map(|datum| datum.md5())
     }
 
-    /// The md5 that one client sees.
+    /// Returns the MD5 of the content that a client with these labels receives.
     #[must_use]
     pub fn md5_for(&self, key: &GroupKey, labels: &Labels) -> Option<Md5> {
         let state = self.state.read();
@@ -182,25 +183,25 @@ impl Store {
         gray.map_or_else(|| state.config(key).map(|datum| datum.md5()), |gray| Some(gray.md5))
     }
 
-    /// The revision that wrote a cell last, if it is there.
+    /// Returns the revision of a KV entry's last write, if the entry exists.
     #[must_use]
     pub fn written(&self, key: &CellKey) -> Option<Revision> {
         self.state.read().cell(key).map(|cell| cell.modify_revision)
     }
 
-    /// What everybody sees of a key.
+    /// Returns all published versions of a config.
     #[must_use]
     pub fn standing(&self, key: &GroupKey) -> Standing {
         self.state.read().standing(key)
     }
 
-    /// The last applied revision.
+    /// Returns the last applied revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.state.read().header().revision
     }
 
-    /// What to compare with other replicas.
+    /// Returns the summary used to compare replicas.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         let frozen = self.freeze();
@@ -211,25 +212,26 @@ impl Store {
         }
     }
 
-    /// Whether a node id was removed from the cluster for good.
+    /// Returns whether a node ID was permanently removed from the cluster.
     #[must_use]
     pub fn is_retired(&self, node: u64) -> bool {
         self.state.read().header().cluster.retired.contains(&node)
     }
 
-    /// The feature level that the cluster has agreed upon; 0 before it did.
+    /// Returns the cluster's feature level, or 0 if none has been committed.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.state.read().header().cluster.feature_level
     }
 
-    /// Whether the cluster has only begun: nobody has relied on it yet.
+    /// Returns whether the cluster is new and not yet in use. See [`State::has_just_begun`].
     #[must_use]
     pub fn has_just_begun(&self) -> bool {
         self.look(|state| state.has_just_begun(state.header().revision))
     }
 
-    /// Configurations with this data id, in any namespace and group, for the start only.
+    /// Returns the configs with this data ID in all namespaces and groups. Scans all configs, so
+    /// use it only at startup.
     #[must_use]
     pub fn configs_of_data_id(&self, data_id: &str) -> Vec<(GroupKey, ConfigDatum)> {
         let frozen = self.freeze();
@@ -240,25 +242,26 @@ impl Store {
             .collect()
     }
 
-    /// A number that grows with each write of a cell that says who may do what, and with the feature level:
-    /// what was made of them before is out of date. It has grown when the write is answered.
+    /// Returns a counter for invalidating auth caches. It increases with each write to an auth
+    /// table and each feature level change, before the write is acknowledged.
     #[must_use]
     pub fn access_changes(&self) -> u64 {
         self.access.load(Ordering::Acquire)
     }
 
-    /// A consistent copy, O(1).
+    /// Returns a consistent snapshot of the state in O(1).
     #[must_use]
     pub fn freeze(&self) -> State {
         self.state.read().clone()
     }
 
-    /// Looks at the state where it is. What is applied waits for it: it is to be short.
+    /// Calls `look` with the state under the read lock. This blocks apply, so `look` must be quick.
     pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.state.read())
     }
 
-    /// Copies the contents of a proposal, so that nobody waits for it while the store is locked.
+    /// Copies a proposal's large contents in advance, to shorten the time that apply holds the
+    /// lock.
     #[must_use]
     pub fn draft(&self, proposal: Proposal) -> Drafted {
         let draft = |publish: &Publish| {
@@ -279,8 +282,8 @@ impl Store {
         Drafted { proposal, drafts: drafts.into_iter() }
     }
 
-    /// Whether [`Command::TrimHistory`] would remove anything. The first question with another number
-    /// of versions looks at all configurations, those after it at what there is to trim.
+    /// Returns whether [`Command::TrimHistory`] would remove anything. The first call with a new
+    /// version limit scans all configs. Later calls examine only the entries to trim.
     #[must_use]
     pub fn would_trim(&self, trim: TrimHistory) -> bool {
         if let Some(known) = self.look(|state| state.would_trim(trim)) {
@@ -291,7 +294,7 @@ impl Store {
         state.would_trim(trim).unwrap_or_default()
     }
 
-    /// Opens the store for applying. Readers wait until the guard is dropped.
+    /// Locks the store for applying entries. Readers block until the guard is dropped.
     #[must_use]
     pub fn apply(&self) -> Apply<'_> {
         let state = self.state.write();
@@ -299,7 +302,7 @@ impl Store {
         Apply { state, touched: BTreeSet::new(), access: &self.access, level }
     }
 
-    /// Puts another state in place, as a snapshot install does, and returns the old one.
+    /// Replaces the state, as when installing a snapshot, and returns the old state.
     pub fn replace(&self, state: State) -> State {
         let before = std::mem::replace(&mut *self.state.write(), state);
         self.access.fetch_add(1, Ordering::AcqRel);
@@ -307,14 +310,14 @@ impl Store {
     }
 }
 
-/// The store while entries are applied to it, in index order.
+/// A write guard for applying log entries in index order.
 #[derive(Debug)]
 pub struct Apply<'a> {
     state: RwLockWriteGuard<'a, State>,
-    /// Origins whose kept replies changed.
+    /// The origins whose cached replies changed.
     touched: BTreeSet<u64>,
     access: &'a AtomicU64,
-    /// The feature level that the number counts in.
+    /// The feature level that the auth change counter already reflects.
     level: u32,
 }
 
@@ -329,7 +332,7 @@ impl Apply<'_> {
         applied
     }
 
-    /// The same, without copying what was copied for it before.
+    /// Applies a proposal prepared by [`Store::draft`], without copying its contents again.
     pub fn drafted(&mut self, revision: Revision, drafted: Drafted) -> Applied {
         let Drafted { proposal, drafts } = drafted;
         if proposal.id.sequence > 0 {
@@ -340,7 +343,8 @@ impl Apply<'_> {
         applied
     }
 
-    /// Readers that see the new number wait for this guard before they see the state.
+    /// Increments the auth change counter if needed. A reader that sees the new value blocks on
+    /// this guard, so it cannot read the old state.
     fn count_access(&mut self, applied: &Applied) {
         let is_of_access = |change: &RowChange| matches!(change, RowChange::Cell(key, _) if key.table.is_of_access());
         let level = self.state.header().cluster.feature_level;
@@ -350,35 +354,35 @@ impl Apply<'_> {
         }
     }
 
-    /// What the disk must know of the kept replies that changed under this guard.
+    /// Returns the row changes for the cached replies that changed under this guard.
     pub fn origin_changes(&mut self) -> Vec<RowChange> {
         let touched = std::mem::take(&mut self.touched);
         touched.into_iter().filter_map(|id| self.state.origin_change(id)).collect()
     }
 
-    /// Notes the log position and members that the state now includes. Opaque to the store.
+    /// Records the log position and revision of the last applied entry.
     pub fn mark(&mut self, term: u64, index: u64, revision: Revision) {
         self.state.mark(term, index, revision);
     }
 
-    /// A consistent copy of the state as it stands, O(1).
+    /// Returns a consistent snapshot of the current state in O(1).
     #[must_use]
     pub fn freeze(&self) -> State {
         self.state.clone()
     }
 
-    /// Notes the members, encoded by the raft crate.
+    /// Records the cluster membership, in the raft crate's encoding.
     pub fn set_membership(&mut self, membership: Bytes) {
         self.state.set_membership(membership);
     }
 
-    /// The header as it stands.
+    /// Returns the current header.
     #[must_use]
     pub fn header(&self) -> &Header {
         self.state.header()
     }
 
-    /// The header as a record, for the batch that goes to disk.
+    /// Encodes the header for a disk batch.
     #[must_use]
     pub fn header_record(&self) -> Bytes {
         self.state.header_record()

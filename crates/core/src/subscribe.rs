@@ -1,8 +1,8 @@
-//! Connections that listen until they end, beside polls that listen once.
+//! Subscribers: connections that keep listening until they close, unlike one-shot long polls.
 //!
-//! A subscriber registers in the [`WatchIndex`](crate::watch::WatchIndex) under a number that it
-//! gets here; the announcer finds it by that number. The highest bit of a waiter's number tells
-//! subscribers from polls.
+//! A subscriber gets a waiter ID here and registers it in the
+//! [`WatchIndex`](crate::watch::WatchIndex). The dispatcher finds the subscriber by that ID. The
+//! highest bit of the ID distinguishes subscribers from long polls.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -17,22 +17,22 @@ use crate::watch::{Announcement, ClientMd5, WaiterId, Waiters};
 
 const SUBSCRIBER: u32 = 1 << 31;
 
-/// Who is told of changes for as long as it is registered.
+/// A receiver of change notifications for as long as it is registered.
 pub trait Subscriber: Send + Sync {
-    /// What a client with these labels sees of a key is not what it claimed.
-    /// Called under a shard's lock: it must not touch the index, and gives its waker instead of
-    /// using it. `tag` is what it registered with.
+    /// Reports that the content for this client differs from the client's MD5. `tag` is the value
+    /// given at registration. Called under a shard lock, so it must not access the index, and must
+    /// return its waker rather than wake it.
     fn changed(&self, change: &Arc<Announcement>, tag: u8) -> Option<Waker>;
 
-    /// Whether its client has taken all that it was to be told of a key. Called under a shard's
-    /// lock, as [`Self::changed`].
+    /// Returns whether the client has acknowledged all notifications for `key`. Called under a
+    /// shard lock, like [`Self::changed`].
     fn has_heard(&self, key: &GroupKey) -> bool;
 
-    /// By which gray releases are chosen for it.
+    /// Returns the client's labels, which select a gray release.
     fn labels(&self) -> &Labels;
 }
 
-/// The subscribers of a node by number.
+/// The subscribers of a node, by waiter ID.
 #[derive(Default)]
 pub struct Subscribers {
     table: RwLock<Numbers>,
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Subscribers {
 }
 
 impl Subscribers {
-    /// Gives a subscriber a number; `None` when two thousand million have one.
+    /// Registers a subscriber. Returns `None` if all of the roughly two billion IDs are in use.
     pub fn enter(&self, subscriber: Arc<dyn Subscriber>) -> Option<WaiterId> {
         let mut table = self.table.write();
         let number = match table.free.pop() {
@@ -62,13 +62,13 @@ impl Subscribers {
                 number
             }
         };
-        // The largest number with the bit stands for nobody.
+        // With the subscriber bit set, the largest number would be the reserved `u32::MAX`.
         let id = WaiterId::new(number | SUBSCRIBER).filter(|_| number < SUBSCRIBER - 1)?;
         *table.slots.get_mut(number as usize)? = Some(subscriber);
         Some(id)
     }
 
-    /// Takes the number back. Its registrations in the index must have been ended before.
+    /// Unregisters a subscriber. Remove its listeners from the index first.
     pub fn leave(&self, id: WaiterId) {
         let number = id.number() & !SUBSCRIBER;
         let mut table = self.table.write();
@@ -79,44 +79,45 @@ impl Subscribers {
         drop(table);
     }
 
-    /// Looks at a subscriber, if it is there.
+    /// Calls `look` with a subscriber, if it is registered.
     fn with<T>(&self, id: WaiterId, look: impl FnOnce(&dyn Subscriber) -> T) -> Option<T> {
         let table = self.table.read();
         let slot = table.slots.get((id.number() & !SUBSCRIBER) as usize)?;
         slot.as_deref().map(look)
     }
 
-    /// How many there are.
+    /// Returns the number of subscribers.
     #[must_use]
     pub fn count(&self) -> usize {
         let table = self.table.read();
         table.slots.len() - table.free.len()
     }
 
-    /// Everybody who is there now.
+    /// Returns all current subscribers.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<dyn Subscriber>> {
         self.table.read().slots.iter().flatten().cloned().collect()
     }
 }
 
-/// Both kinds of waiters, for the announcer.
+/// The long polls and subscribers of a node, as one target for the dispatcher.
 #[derive(Debug)]
 pub struct AllWaiters<'a> {
-    /// Polls.
+    /// The long polls.
     pub polls: &'a PollService,
-    /// Subscribers.
+    /// The subscribers.
     pub subscribers: &'a Subscribers,
 }
 
 impl AllWaiters<'_> {
-    /// Whether a waiter is a poll, and no subscriber.
+    /// Returns whether a waiter is a long poll rather than a subscriber.
     #[must_use]
     pub const fn is_poll(waiter: WaiterId) -> bool {
         waiter.number() & SUBSCRIBER == 0
     }
 
-    /// Reads the labels of a waiter's client, under the waiter's lock; `None` when it has left.
+    /// Calls `read` with the labels of a waiter's client, under the waiter's lock. Returns `None`
+    /// if the waiter is gone.
     pub fn with_labels<T>(&self, waiter: WaiterId, read: impl FnOnce(&Labels) -> T) -> Option<T> {
         if waiter.number() & SUBSCRIBER == 0 {
             return self.polls.with_labels(waiter, read);
@@ -124,8 +125,8 @@ impl AllWaiters<'_> {
         self.subscribers.with(waiter, |subscriber| read(subscriber.labels()))
     }
 
-    /// Whether the client of a waiter, which claims this, is up to date with a server that has
-    /// `server`: it says so, or it was told of a change and has taken that in.
+    /// Returns whether a waiter's client is up to date: either its MD5 `claim` matches `server`, or
+    /// it has acknowledged the change notification.
     #[must_use]
     pub fn is_current(
         &self,
@@ -222,7 +223,7 @@ mod tests {
         });
         let labels = other.labels().clone();
         assert_eq!(seen, [(Some(labels.clone()), ClientMd5::Empty)]);
-        // What it claims, or what it was told and took in.
+        // A client is current if its MD5 matches or it acknowledged the notification.
         let server = Some(Md5([1; 16]));
         for (claim, server, want) in [
             (ClientMd5::Empty, None, true),

@@ -1,24 +1,26 @@
-//! Time and order as apply sees them: the leader's stamp and the cluster's revision.
+//! Timestamps and revisions used by apply.
 //!
-//! A stamp has two times, because a clock that people set may be wrong and is set right again
-//! (`docs/decisions/two-times.md`): the date is shown, and what expires goes by steady time.
+//! A leader's timestamp has two parts, because a wall clock can be wrong and later corrected
+//! (`docs/decisions/two-times.md`). Wall-clock time is for display, and monotonic cluster time is
+//! for expiry.
 
 use std::fmt;
 use std::sync::Arc;
 
 use serde::Serialize;
 
-/// A wall clock: milliseconds since 1970. It may jump. This crate has none: the caller passes one.
+/// A source of Unix time in milliseconds, which may jump. The caller supplies it, because this
+/// crate reads no clock.
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Fn() -> u64 + Send + Sync>);
 
 impl WallClock {
-    /// A clock that is read by a function.
+    /// Creates a clock from a function.
     pub fn new(read: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(read))
     }
 
-    /// What it says.
+    /// Returns the current Unix time in milliseconds.
     #[must_use]
     pub fn read(&self) -> u64 {
         (self.0)()
@@ -31,51 +33,51 @@ impl fmt::Debug for WallClock {
     }
 }
 
-/// The feature level from which on steady time is apart from the date. Below it both are the largest
-/// date of all entries.
+/// Minimum feature level at which monotonic cluster time is separate from wall-clock time. Below
+/// it, both are the latest wall-clock time of any entry.
 pub const LEVEL: u32 = 6;
-/// Clocks that differ by no more count as equal, in milliseconds.
+/// Tolerated clock skew, in milliseconds.
 pub const SKEW_MS: u64 = 5000;
 
-/// A date: milliseconds since 1970-01-01 UTC by the clocks of those who lead. For people, and for what
-/// is as old as days.
+/// Unix time in milliseconds by the leader's wall clock. Used for display and for retention periods
+/// measured in days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LogTime(pub u64);
 
 impl LogTime {
-    /// The date of the state after an entry of that date. What comes later does not look older because
-    /// the next leader's clock is a little behind; by more it corrects a wrong date.
+    /// Returns the state's time after an entry with time `next`. A small backward step is ignored
+    /// as skew between leaders. A larger one is accepted as a clock correction.
     pub(crate) const fn then(self, next: Self) -> Self {
-        // Two leaders may each differ by that much from the true time.
+        // Each of the two leaders may be off by `SKEW_MS`.
         let is_skew = next.0 < self.0 && self.0 - next.0 <= 2 * SKEW_MS;
         if is_skew { self } else { next }
     }
 }
 
-/// How long the cluster has run, in milliseconds after some beginning. It never jumps and never runs
-/// backwards, whatever clocks are set to, and stands still while no member runs.
+/// Monotonic cluster time, in milliseconds from an arbitrary origin. It is unaffected by wall clock
+/// changes, and stops while no member is running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SteadyTime(pub u64);
 
-/// When a leader took an entry in.
+/// The time at which the leader accepted an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stamp {
-    /// For people.
+    /// The wall-clock time, for display.
     pub date: LogTime,
-    /// For what expires. Below [`LEVEL`] nobody looks at it.
+    /// The monotonic cluster time, for expiry. Ignored below [`LEVEL`].
     pub steady: SteadyTime,
 }
 
 impl Stamp {
-    /// Both times at the same number.
+    /// Creates a timestamp with both times set to `ms`.
     #[must_use]
     pub const fn at(ms: u64) -> Self {
         Self { date: LogTime(ms), steady: SteadyTime(ms) }
     }
 }
 
-/// Position of a change in the whole cluster: the log index of the entry that made it, counted from 1.
-/// 0 is "before any change".
+/// The cluster-wide position of a change: the index of its log entry, counted from 1. Revision 0
+/// precedes all changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize)]
 pub struct Revision(pub u64);
 

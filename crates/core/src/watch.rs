@@ -1,22 +1,22 @@
-//! Who waits for which key, and how a change reaches exactly those.
+//! The index of config listeners, and the dispatch of changes to them.
 //!
-//! [`WatchIndex`] maps a group key to its listeners, sharded by hash. A waiter (a held poll or a gRPC
-//! connection) listens to any number of keys, at O(1) and at most 64 bytes for each; a change costs
-//! O(listeners of that key). An entry lives as long as its last listener.
+//! [`WatchIndex`] maps a group key to its listeners and is sharded by hash. A waiter (a long poll
+//! or a gRPC connection) can listen to any number of keys, at O(1) time and at most 64 bytes each.
+//! A change costs O(listeners of that key). A key's entry is removed with its last listener.
 //!
-//! [`AnnounceQueue`] stands between apply and the waiters: apply only marks the changed keys that
-//! somebody watches, and one announcer task compares and wakes beside it.
+//! [`AnnounceQueue`] decouples apply from the waiters. Apply only marks watched keys as dirty, and
+//! one dispatcher task compares and wakes concurrently.
 //!
-//! Nothing is missed because of one order on each side. A waiter *listens, then compares* its
-//! claims with the store; apply *makes the new state readable, then queues* the key. So either the
-//! comparison sees the new state or the announcer finds the listener.
+//! No change is missed, because both sides keep an order. A waiter *registers, then compares* its
+//! MD5s with the store. Apply *makes the new state readable, then queues* the key. So either the
+//! comparison sees the new state or the dispatcher finds the listener.
 //!
-//! A waiter that was woken and listens on has no claim until it makes one again
-//! ([`WatchIndex::claim`]): not every client says at once what it has read, and what it claimed
-//! before may come back.
+//! After a notification, a listener's MD5 is unknown until the client sends it again
+//! ([`WatchIndex::claim`]). Clients do not always report what they read, and the config could
+//! revert to the old MD5 in the meantime.
 //!
-//! Locks: a shard's lock is taken before a waiter's own (see [`Waiters`]), never the other way
-//! round, and never held while a lookup in the store or a waker runs.
+//! Lock order: a shard lock is always taken before a waiter's lock (see [`Waiters`]). It is never
+//! held during a store lookup or while a waker runs.
 
 mod announce;
 mod feed;
@@ -39,27 +39,29 @@ pub(crate) use self::slab::{NIL, Slab, slot_bytes};
 use crate::content::Md5;
 use crate::key::GroupKey;
 
-/// Shards of the index. Many, so that rebuilding the table of one stays short.
+/// Number of index shards. Many small shards keep each rehash short.
 const SHARDS: usize = 256;
 
-/// Elements that a buffer may keep after use; beyond, its memory goes back.
+/// Capacity that a reusable buffer retains after use.
 const KEPT: usize = 1024;
 
-/// The md5 that a client sent for a key: what it believes the server has.
+/// The MD5 that a client sent for a key, identifying the content that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientMd5 {
-    /// The empty text: the client has no such config.
+    /// An empty string: the client does not have the config.
     Empty,
-    /// A digest.
+    /// A valid digest.
     Digest(Md5),
-    /// A text that is no lower-case digest and so equals nothing the server has.
+    /// A value that matches nothing: either not a lowercase digest, or unknown after a
+    /// notification.
     Other,
-    /// The server answered that what it said was out of date, and it has not said what it has now.
+    /// The server responded that the client's MD5 is outdated, and the client has not sent a new
+    /// one.
     Outdated,
 }
 
 impl ClientMd5 {
-    /// Reads the text of a request.
+    /// Parses the MD5 string of a request.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         if text.is_empty() {
@@ -69,7 +71,8 @@ impl ClientMd5 {
         }
     }
 
-    /// Whether the client is up to date with a server that has this.
+    /// Returns whether this MD5 matches the server's, where `None` means that the config does not
+    /// exist.
     #[must_use]
     pub fn matches(self, server: Option<Md5>) -> bool {
         match self {
@@ -80,34 +83,34 @@ impl ClientMd5 {
     }
 }
 
-/// Names a waiter in the index. What the number means is the affair of who gave it
-/// ([`Waiters`]): one bit of it can tell polls from another kind of waiter.
+/// The ID of a waiter in the index. Only the [`Waiters`] implementation interprets the number. One
+/// bit distinguishes long polls from subscribers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaiterId(NonZeroU32);
 
 impl WaiterId {
-    /// A waiter of this number; `None` for `u32::MAX`.
+    /// Creates an ID. Returns `None` for `u32::MAX`.
     #[must_use]
     pub fn new(number: u32) -> Option<Self> {
         number.checked_add(1).and_then(NonZeroU32::new).map(Self)
     }
 
-    /// The number again.
+    /// Returns the number passed to [`Self::new`].
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0.get() - 1
     }
 }
 
-/// One registration of a waiter under a key; whoever gets it gives it back to
-/// [`WatchIndex::unlisten`], once.
+/// A handle to one waiter's registration for one key. Its owner must pass it to
+/// [`WatchIndex::unlisten`] exactly once.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ListenerId(u32);
 
-/// Group key → listeners. See the module.
+/// A sharded map from group key to listeners.
 #[derive(Debug)]
 pub struct WatchIndex {
-    /// Seeded, for clients choose the keys.
+    /// Randomly seeded, because clients choose the keys.
     state: Hashing,
     shards: Box<[Mutex<Shard>]>,
 }
@@ -119,13 +122,13 @@ impl Default for WatchIndex {
 }
 
 impl WatchIndex {
-    /// An empty index.
+    /// Creates an empty index.
     #[must_use]
     pub fn new() -> Self {
         Self::hashing(Hashing::seeded())
     }
 
-    /// An empty index that announces keys in the same order in each run, for simulations.
+    /// Creates an empty index with a deterministic notification order, for simulations.
     #[must_use]
     pub fn unseeded() -> Self {
         Self::hashing(Hashing::unseeded())
@@ -136,9 +139,9 @@ impl WatchIndex {
         Self { state, shards }
     }
 
-    /// Registers a waiter under a key, with what its client has and a tag that comes back when
-    /// it is woken. Compare with the store after this, not before. `None` when the index is full
-    /// (16 million listeners or a million keys in one of 256 shards).
+    /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.
+    /// Compare with the store after this call, not before. Returns `None` if the key's shard is
+    /// full (16 million listeners or one million keys in one of 256 shards).
     pub fn listen(
         &self,
         key: GroupKey,
@@ -152,62 +155,64 @@ impl WatchIndex {
         Some(ListenerId((number << LISTENER_BITS) | id))
     }
 
-    /// The waiter says again what its client has. Compare with the store after this.
+    /// Updates a listener's MD5 and tag. Compare with the store after this call.
     pub fn claim(&self, id: &ListenerId, md5: ClientMd5, tag: u8) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.claim(id.0 & ((1 << LISTENER_BITS) - 1), md5, tag);
     }
 
-    /// Ends a registration.
-    #[expect(clippy::needless_pass_by_value, reason = "the id is used up")]
+    /// Removes a registration.
+    #[expect(clippy::needless_pass_by_value, reason = "the ID must not be used again")]
     pub fn unlisten(&self, id: ListenerId) {
         let mut shard = self.shard(id.0 >> LISTENER_BITS).lock();
         shard.unlisten(&self.state, id.0 & ((1 << LISTENER_BITS) - 1));
     }
 
-    /// How many keys somebody listens to. Visits every shard: for metrics and tests.
+    /// Returns the number of watched keys. Locks every shard, so use it only for metrics and tests.
     #[must_use]
     pub fn watched_keys(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().watched_keys()).sum()
     }
 
-    /// How many registrations there are, keys × waiters. Visits every shard.
+    /// Returns the number of (waiter, key) registrations. Locks every shard.
     #[must_use]
     pub fn listeners(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().listeners()).sum()
     }
 
-    /// The listeners of a key, with what each claims to have: O(listeners of the key), under the
-    /// lock of its shard. `visit` may take a waiter's lock and nothing else.
+    /// Calls `visit` with each listener of a key and its MD5, under the shard lock. `visit` may
+    /// take a waiter's lock but no other.
     pub fn listeners_of(&self, key: &GroupKey, visit: &mut dyn FnMut(WaiterId, ClientMd5)) {
         let (hash, number) = self.place(key);
         self.shard(number).lock().listeners_of(hash, key, visit);
     }
 
-    /// All listeners of all keys, shard by shard: for administrators. As [`Self::listeners_of`].
+    /// Calls `visit` for all listeners of all keys, one shard at a time, for admin queries. The
+    /// locking rule of [`Self::listeners_of`] applies.
     pub fn all_listeners(&self, visit: &mut dyn FnMut(&GroupKey, WaiterId, ClientMd5)) {
         self.shards.iter().for_each(|shard| shard.lock().all_listeners(visit));
     }
 
-    /// How many keys wait to be announced. Visits every shard.
+    /// Returns the number of dirty keys. Locks every shard.
     fn dirty(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().dirty()).sum()
     }
 
-    /// Marks a key as changed; the number of its shard when the mark is new.
+    /// Marks a watched key as dirty. Returns its shard number if it was not already dirty.
     fn mark_dirty(&self, key: &GroupKey, at: Instant) -> Option<u32> {
         let (hash, number) = self.place(key);
         self.shard(number).lock().mark_dirty(hash, key, at).then_some(number)
     }
 
-    /// Puts the fan-out of a key's shard on its first listener; one fan-out at a time.
+    /// Points the shard's fan-out cursor at the key's first listener. Only one fan-out may run at a
+    /// time.
     fn start_fan_out(&self, key: &GroupKey) -> u32 {
         let (hash, number) = self.place(key);
         self.shard(number).lock().start_fan_out(hash, key);
         number
     }
 
-    /// Hash of a key and the number of its shard.
+    /// Returns a key's hash and shard number.
     fn place(&self, key: &GroupKey) -> (u64, u32) {
         let hash = self.state.hash_one(key);
         let [number, ..] = hash.to_be_bytes();

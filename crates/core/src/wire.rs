@@ -1,5 +1,5 @@
-//! Records as `proto/record.proto` has them, and what all who write and read them need. What a record means
-//! is said where its kind is.
+//! The types generated from `proto/record.proto`, and shared encoding helpers. Each module in
+//! [`crate::kind`] converts its own records.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -14,19 +14,19 @@ mod generated {
     include!(concat!(env!("OUT_DIR"), "/quorate.record.rs"));
 }
 
-/// Why bytes are no record.
+/// An error while decoding a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Not protobuf, or not ours.
+    /// The bytes are not a valid protobuf message of the expected type.
     #[error("cannot decode the record")]
     Malformed(#[from] prost::DecodeError),
-    /// A kind of command or row that this release does not know.
+    /// The command or row type is unknown to this release.
     #[error("unknown record type, written by a newer release")]
     UnknownKind,
-    /// A field has a length or value it cannot have.
+    /// A field is missing or has an invalid length or value.
     #[error("record field {0} is malformed")]
     Field(&'static str),
-    /// A key that no edge lets in.
+    /// The record contains an invalid config key.
     #[error("record key is malformed")]
     Key(#[from] InvalidKey),
 }
@@ -35,7 +35,7 @@ pub(crate) fn md5_from_wire(bytes: &[u8]) -> Result<Md5, RecordError> {
     bytes.try_into().map(Md5).map_err(|_| RecordError::Field("md5"))
 }
 
-/// A message in one allocation of its exact size.
+/// Encodes a message into one exactly sized allocation.
 pub(crate) fn exact(message: &impl Message) -> Bytes {
     let mut buffer = BytesMut::with_capacity(message.encoded_len());
     message.encode_raw(&mut buffer);

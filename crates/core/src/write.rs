@@ -1,5 +1,4 @@
-//! What all writes have in common: who wrote and why, upon which condition, by which name apply knows a
-//! write again, and what it answers.
+//! Types shared by all proposals: author, cause, preconditions, deduplication ID and reply.
 
 use bytes::Bytes;
 
@@ -7,33 +6,33 @@ use crate::content::Md5;
 use crate::time::Revision;
 use crate::wire::{self, RecordError, md5_from_wire};
 
-/// Who asked for a write. Both may be empty.
+/// The author of a write. Both fields may be empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Writer {
     /// `src_user`, or the authenticated identity.
     pub user: String,
-    /// Client address as the edge saw it.
+    /// The client's IP address, as seen by the API layer.
     pub ip: String,
 }
 
-/// The md5 that a compare-and-set publish expects.
+/// The MD5 that a compare-and-set write expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedMd5 {
-    /// This digest.
+    /// A valid digest.
     Digest(Md5),
-    /// A text that is no digest: equals no stored md5.
+    /// The client sent an invalid digest, which matches no stored MD5.
     NeverEqual,
 }
 
-/// Whether the configuration must be there already.
+/// A precondition on the existence of a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Presence {
-    /// Either way.
+    /// The config may or may not exist.
     #[default]
     Any,
-    /// It must not be there. Level 3.
+    /// The config must not exist. Requires level 3.
     New,
-    /// It must be there. Level 3.
+    /// The config must exist. Requires level 3.
     Old,
 }
 
@@ -47,19 +46,19 @@ impl Presence {
     }
 }
 
-/// Why somebody wrote, for the history. Level 3.
+/// The reason for a write, recorded in the history. Causes other than the default require level 3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Cause {
-    /// A client or an administrator published or removed.
+    /// An ordinary publish or removal.
     #[default]
     Publish,
-    /// Came with an imported archive.
+    /// An import from an archive.
     Import,
-    /// A copy of another configuration.
+    /// A clone of another config.
     Clone,
-    /// An old version was put back.
+    /// A rollback to an earlier version.
     Rollback {
-        /// The history record that it came from.
+        /// The ID of the history entry that is rolled back.
         of: u64,
     },
 }
@@ -85,48 +84,51 @@ impl Cause {
     }
 }
 
-/// Names one proposal for ever, so that apply recognises a repeat.
+/// The unique ID of a proposal, by which apply detects duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct ProposalId {
-    /// Id of the node that took the request.
+    /// The ID of the node that received the request.
     pub origin: u64,
-    /// That node's start counter; grows with each start.
+    /// The origin's incarnation, which increases with each start.
     pub nonce: u64,
-    /// From 1 within one start. 0: not remembered, applied each time it is seen.
+    /// The sequence number within the incarnation, starting at 1. 0 disables deduplication.
     pub sequence: u64,
-    /// The lowest sequence that is still open at the origin: replies below are forgotten.
+    /// The lowest sequence number still in flight at the origin. Cached replies below it are
+    /// dropped.
     pub floor: u64,
 }
 
-/// How applying ended. Every outcome but `Done` and `Absent` left the state as it was.
+/// The outcome of applying a command. Every outcome except `Done` and `Absent` guarantees that the
+/// data is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Outcome {
-    /// Written.
+    /// The write succeeded.
     #[default]
     Done,
-    /// Compare-and-set: the stored md5 is another one.
+    /// A compare-and-set failed: the stored MD5 or revision differs.
     CasMismatch,
-    /// A sequence or nonce older than what its origin still has open: not applied.
+    /// The proposal is older than its origin's deduplication window, and was not applied.
     Superseded,
-    /// Removed something that was not there, or was to change it.
+    /// The item to remove or update does not exist.
     Absent,
-    /// Was to create something that is there.
+    /// The item to create already exists.
     Exists,
-    /// The configuration has as many gray releases as it may.
+    /// The config already has the maximum number of gray releases.
     TooManyReleases,
-    /// The namespace holds configurations, or there are as many namespaces or cells as there may be.
+    /// The namespace contains configs, or the limit on namespaces or KV entries is reached.
     InUse,
 }
 
-/// What apply answers the proposer.
+/// The reply that apply returns to the proposer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reply {
-    /// Of the entry that was applied: for a repeat, of the first one.
+    /// The revision of the applied entry. For a duplicate, the revision of the original.
     pub revision: Revision,
-    /// Of a publish or removal: the version of the datum, 0 when there is none. Of trimming: how many
-    /// records went. Of several changes or cells that were refused: which of them was the reason, from 1.
+    /// For a publish or removal, the config's version, or 0 if it does not exist. For a history
+    /// trim, the number of entries removed. For a rejected multi-config change or KV transaction,
+    /// the 1-based position of the operation that failed.
     pub version: u64,
-    /// How it ended.
+    /// The outcome of the command.
     pub outcome: Outcome,
 }
 

@@ -1,4 +1,4 @@
-//! Publishes as benches make them.
+//! Publish proposals shared by the benchmarks.
 
 use std::error::Error;
 
@@ -10,12 +10,12 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::time::Stamp;
 
-/// One of many keys.
+/// Returns a distinct key for each `number`.
 pub(crate) fn key(number: u64) -> Result<GroupKey, Box<dyn Error>> {
     Ok(GroupKey::from_record(&format!("public\u{2}G\u{2}application-{number:08}"))?)
 }
 
-/// The proposal of this log index, with a content of its own.
+/// Returns the proposal for log index `index`, with unique content.
 pub(crate) fn publish(index: u64, number: u64, bytes: usize) -> Result<Proposal, Box<dyn Error>> {
     let mut content = format!("{index:020} ").into_bytes();
     content.resize(bytes, b'x');

@@ -1,6 +1,6 @@
-//! Cells: small values that the cluster agrees upon and whose meaning is the edge's: what operators
-//! say of services, persistent instances, switches, locks. One command checks and writes several,
-//! all or none, so that a new table needs no command of its own.
+//! The replicated key-value store. Values are small and opaque to this crate; the server uses them
+//! for service metadata, persistent instances, switches, locks and auth records. One transaction
+//! command checks and writes several entries atomically, so a new table needs no new command.
 
 use std::sync::Arc;
 
@@ -11,43 +11,43 @@ use crate::naming::ServiceKey;
 use crate::time::{Revision, SteadyTime};
 use crate::wire::{self, RecordError, exact};
 
-/// Commands on cells are proposed from this feature level on.
+/// Minimum feature level for KV commands.
 pub const LEVEL: u32 = 4;
-/// The same for the tables that say who may do what.
+/// Minimum feature level for the auth and audit tables.
 pub const ACCESS_LEVEL: u32 = 7;
-/// Between the parts of a name.
+/// Separates the parts of an entry's name.
 pub const SEPARATOR: char = '\u{2}';
-/// Most cells of all tables.
+/// Maximum number of KV entries across all tables.
 pub const MAX_CELLS: usize = 2_000_000;
 
-/// What a cell is about. The codes are those of records.
+/// A KV table. The discriminants are stored in records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
-    /// What is said of a service and its clusters.
+    /// Metadata of services and their clusters.
     Service = 1,
-    /// A persistent instance.
+    /// Persistent instances.
     Instance = 2,
-    /// What an operator says of an instance, whoever registered it.
+    /// Instance metadata overrides set by operators, independent of who registered the instance.
     Overlay = 3,
-    /// Switches of naming.
+    /// Naming switches.
     Switches = 4,
-    /// A lock that somebody holds.
+    /// Distributed locks.
     Lock = 5,
-    /// How callers are judged, and with what their tokens are signed.
+    /// The auth mode and the token signing key.
     Access = 6,
-    /// Somebody who logs in.
+    /// User accounts.
     User = 7,
-    /// What those who have it may do.
+    /// Roles and their permissions.
     Role = 8,
-    /// A token that is used in place of a password.
+    /// API tokens.
     Token = 9,
-    /// What goes with that and is nobody's right: who changed it, and by what issuers are asked again.
+    /// Auth-related records that grant no permissions: the audit trail and OIDC refresh tokens.
     Audit = 10,
 }
 
-/// The name of the cell of [`Table::Access`] that says how callers are judged.
+/// Name of the [`Table::Access`] entry that stores the auth mode.
 pub const MODE: &str = "mode";
-/// Its value in a new cluster, until somebody chooses.
+/// Value of the auth mode entry in a new cluster, until a mode is chosen.
 pub(crate) const NO_MODE: &[u8] = b"{}";
 
 impl Table {
@@ -67,13 +67,13 @@ impl Table {
         })
     }
 
-    /// The feature level from which on its cells may be written.
+    /// Returns the minimum feature level for writes to this table.
     #[must_use]
     pub const fn level(self) -> u32 {
         if self.is_of_access() || matches!(self, Self::Audit) { ACCESS_LEVEL } else { LEVEL }
     }
 
-    /// Whether its cells say who may do what.
+    /// Returns whether this table affects authentication or authorization.
     #[must_use]
     pub const fn is_of_access(self) -> bool {
         match self {
@@ -88,23 +88,24 @@ impl Table {
     }
 }
 
-/// Which cell.
+/// The key of a KV entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CellKey {
-    /// Its table.
+    /// The table that contains the entry.
     pub table: Table,
-    /// Its name there: parts are separated by 0x02, the largest first.
+    /// The name within the table. Its parts are separated by 0x02, most significant first.
     pub name: Arc<str>,
 }
 
 impl CellKey {
-    /// Names a cell.
+    /// Creates a key.
     #[must_use]
     pub fn new(table: Table, name: &str) -> Self {
         Self { table, name: name.into() }
     }
 
-    /// The service that it is about: those tables name it first.
+    /// Returns the service that the entry belongs to. Names in the naming tables start with the
+    /// service key.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKey> {
         match self.table {
@@ -123,13 +124,13 @@ impl CellKey {
         }
     }
 
-    /// Address and port of the instance that operators said something of.
+    /// Returns the instance's IP address and port if this is the key of a metadata override.
     #[must_use]
     pub fn overlaid(&self) -> Option<(&str, u16)> {
         if self.table != Table::Overlay {
             return None;
         }
-        // Only the address may have colons.
+        // Split from the right, because only the address can contain colons.
         let (_, place) = self.name.rsplit_once(SEPARATOR)?;
         let (place, _cluster) = place.rsplit_once(':')?;
         let (ip, port) = place.rsplit_once(':')?;
@@ -137,46 +138,46 @@ impl CellKey {
     }
 }
 
-/// A cell's value. Immutable: a write replaces it.
+/// The value of a KV entry. Immutable: a write replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
-    /// What the edge wrote.
+    /// The opaque value.
     pub value: Bytes,
-    /// Revision that created it: of a lock its fencing token.
+    /// The revision that created the entry. For a lock, this is the fencing token.
     pub create_revision: Revision,
-    /// Revision that wrote it last.
+    /// The revision of the last write.
     pub modify_revision: Revision,
-    /// When it was written last.
+    /// The time of the last write.
     pub modified: SteadyTime,
-    /// From then on it counts as absent; `None`: never.
+    /// The time from which the entry is treated as absent, or `None` if it never expires.
     pub expires: Option<SteadyTime>,
 }
 
 impl Cell {
-    /// Whether it counts at this time.
+    /// Returns whether the entry has not expired at `now`.
     #[must_use]
     pub fn is_alive(&self, now: SteadyTime) -> bool {
         self.expires.is_none_or(|expires| now < expires)
     }
 
-    /// Its share of the state hash.
+    /// Returns the entry's contribution to the state hash.
     pub(crate) fn digest(&self, key: &CellKey) -> u128 {
         u128::from_be_bytes(Md5::of(&row(key, self)).0)
     }
 }
 
-/// What must hold of a cell for the whole write to be done.
+/// A precondition on a KV entry. If it fails, the entire transaction is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expected {
-    /// Anything.
+    /// Always holds.
     Any,
-    /// There is none, or it has expired.
+    /// The entry does not exist or has expired.
     Absent,
-    /// There is one.
+    /// The entry exists.
     Present,
-    /// There is one that this revision created.
+    /// The entry exists and was created at this revision.
     Created(Revision),
-    /// There is one that this revision wrote last.
+    /// The entry exists and was last modified at this revision.
     Written(Revision),
 }
 
@@ -192,40 +193,40 @@ impl Expected {
     }
 }
 
-/// What becomes of a cell.
+/// The mutation that a transaction applies to a KV entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// It stays as it is: only the expectation counts.
+    /// Leaves the entry unchanged. Only the precondition is checked.
     Kept,
-    /// It gets this value.
+    /// Sets the entry's value.
     Put {
-        /// The value.
+        /// The new value.
         value: Bytes,
-        /// For how long it counts, in milliseconds of steady time; `None`: for ever.
+        /// The TTL in milliseconds of monotonic cluster time, or `None` for no expiry.
         lifetime_ms: Option<u64>,
     },
-    /// It goes.
+    /// Deletes the entry.
     Removed,
 }
 
-/// One cell's part of a write.
+/// One operation of a KV transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CellWrite {
-    /// Which one.
+    /// The target entry.
     pub key: CellKey,
-    /// What must hold before.
+    /// The precondition.
     pub expected: Expected,
-    /// What becomes of it.
+    /// The mutation.
     pub fate: Fate,
 }
 
 impl CellWrite {
-    /// Whether the expectation holds of what is there at this time.
+    /// Returns whether the precondition holds for `cell` at `now`.
     pub(crate) fn holds(&self, cell: Option<&Arc<Cell>>, now: SteadyTime) -> bool {
         self.expected.holds(cell.map(|cell| &**cell).filter(|cell| cell.is_alive(now)))
     }
 
-    /// The cell after the write.
+    /// Returns the entry that results from this operation.
     pub(crate) fn next(
         &self,
         before: Option<&Arc<Cell>>,
@@ -286,7 +287,7 @@ pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<CellWrite, Recor
     };
     let fate = match write.fate {
         0 => Fate::Kept,
-        // A slice would keep the whole entry alive.
+        // Copy the value: a slice would keep the entire log entry in memory.
         1 => Fate::Put {
             value: Bytes::copy_from_slice(&write.value),
             lifetime_ms: write.lifetime_ms,
@@ -298,7 +299,7 @@ pub(crate) fn write_from_wire(write: wire::CellWrite) -> Result<CellWrite, Recor
     Ok(CellWrite { key: CellKey { table, name: write.name.into() }, expected, fate })
 }
 
-/// The row that keeps a cell.
+/// Encodes a KV entry as a row.
 pub(crate) fn row(key: &CellKey, cell: &Cell) -> Bytes {
     let Cell { value, create_revision, modify_revision, modified, expires } = cell;
     exact(&wire::Row {
@@ -314,7 +315,7 @@ pub(crate) fn row(key: &CellKey, cell: &Cell) -> Bytes {
     })
 }
 
-/// Reads the cell of a row.
+/// Decodes a KV entry from a row.
 pub(crate) fn from_row(row: wire::CellRow) -> Result<(CellKey, Cell), RecordError> {
     let key = CellKey { table: Table::from_code(row.table)?, name: row.name.into() };
     let cell = Cell {

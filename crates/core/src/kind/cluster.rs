@@ -1,16 +1,17 @@
-//! What the cluster has decided about itself: its feature level, and the nodes that are gone for
-//! good. Part of the header, so that they are there before any row is read.
+//! Replicated cluster metadata: the feature level and the retired node IDs. It is stored in the
+//! header, so it is available before any row is read.
 
-/// Retired ids that are kept; the oldest make room. Ids are random 64-bit numbers: only a data
-/// directory that comes back could show one again.
+/// Maximum number of retired IDs; the oldest are evicted. IDs are random 64-bit numbers, so one can
+/// reappear only if an old data directory is reused.
 const MAX_RETIRED: usize = 4096;
 
-/// See the module.
+/// The cluster's feature level and retired nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterFacts {
-    /// Commands of a higher level are not proposed. 0: never raised, as level 1.
+    /// Commands that need a higher level are not proposed. 0 means never raised, and acts as level
+    /// 1.
     pub feature_level: u32,
-    /// Node ids that never take part again, oldest first.
+    /// Node IDs that must never rejoin, oldest first.
     pub retired: Vec<u64>,
 }
 
@@ -29,7 +30,8 @@ impl ClusterFacts {
         self.retired.drain(..excess);
     }
 
-    /// Nothing for a cluster that decided nothing: as release 0.1 hashes it.
+    /// Appends the input for the state hash. Appends nothing for the default value, to match the
+    /// hash of release 0.1.
     pub(crate) fn hash_into(&self, text: &mut Vec<u8>) {
         if *self == Self::default() {
             return;

@@ -1,4 +1,4 @@
-//! Configurations: the stored datum, and what publishing and removing do to it.
+//! The stored form of a config, and the apply logic for publishing and removing it.
 
 mod write;
 
@@ -14,17 +14,18 @@ use crate::write::{ExpectedMd5, Outcome, Presence, Reply, Writer};
 
 pub use self::write::{ChangeItem, Describe, Publish, Remove};
 
-/// Contents of this length and more are copied before the store is locked: below it the look-up that
-/// this takes costs more than the copy.
+/// Content of at least this size is copied before the store is locked. For smaller content, the
+/// extra lookup costs more than the copy.
 const DRAFTED_BYTES: usize = 4096;
 
-/// What was made before the store was locked: one datum for each long publish of a command, in order.
+/// Config entries prepared before the store is locked: one per large publish in a command, in
+/// order.
 pub(crate) type Drafts = std::vec::IntoIter<ConfigDatum>;
 
-/// One stored configuration. Immutable: a change replaces it. A clone refers to the same one.
+/// A stored config. Immutable: a change replaces it. Clones share the allocation.
 ///
-/// One allocation: the fixed fields, then the content, then an encoded [`ConfigDetail`], which no
-/// poll and no plain read needs.
+/// The single allocation holds the fixed fields, the content, and then an encoded [`ConfigDetail`],
+/// which long polls and plain reads do not need to decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigDatum(ThinArc<Fixed, u8>);
 
@@ -32,7 +33,7 @@ pub struct ConfigDatum(ThinArc<Fixed, u8>);
 struct Fixed {
     content_bytes: u32,
     content_type: ContentType,
-    /// Whether the detail has an `encryptedDataKey`, which each reader is told.
+    /// Whether the metadata has an `encryptedDataKey`, which every read must return.
     has_data_key: bool,
     md5: Md5,
     version: u64,
@@ -41,12 +42,12 @@ struct Fixed {
     modified: LogTime,
 }
 
-/// The descriptive fields of a stored configuration, decoded.
+/// The decoded metadata of a stored config.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigDetail {
     /// `appName`
     pub app: String,
-    /// `config_tags`, a comma list.
+    /// `config_tags`, comma-separated.
     pub tags: String,
     /// `desc`
     pub description: String,
@@ -58,11 +59,11 @@ pub struct ConfigDetail {
     pub schema: String,
     /// `encryptedDataKey`
     pub encrypted_data_key: String,
-    /// The last writer.
+    /// The author of the last write.
     pub writer: Writer,
 }
 
-/// Content bytes that keep their datum alive: handed to a response without a copy.
+/// Keeps a config entry alive so that a response can use its content without copying.
 struct SharedContent(ConfigDatum);
 
 impl AsRef<[u8]> for SharedContent {
@@ -83,68 +84,70 @@ impl ConfigDatum {
         &self.0.header.header
     }
 
-    /// The content, and the encoded detail.
+    /// Returns the content and the encoded metadata.
     fn parts(&self) -> (&[u8], &[u8]) {
         self.0.slice.split_at_checked(self.content_bytes()).unwrap_or((&self.0.slice, &[]))
     }
 
-    /// The content, shared with the store.
+    /// Returns the content without copying it.
     #[must_use]
     pub fn content(&self) -> Bytes {
         Bytes::from_owner(SharedContent(self.clone()))
     }
 
-    /// Length of the content in bytes.
+    /// Returns the content length in bytes.
     #[must_use]
     pub fn content_bytes(&self) -> usize {
         self.fixed().content_bytes as usize
     }
 
-    /// Length of the content and the descriptive fields, in bytes.
+    /// Returns the size of the content and the metadata, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.0.slice.len()
     }
 
-    /// Of the content.
+    /// Returns the MD5 of the content.
     #[must_use]
     pub fn md5(&self) -> Md5 {
         self.fixed().md5
     }
 
-    /// Declared type.
+    /// Returns the declared content type.
     #[must_use]
     pub fn content_type(&self) -> ContentType {
         self.fixed().content_type
     }
 
-    /// From 1, +1 for each publish; the source article's datum `timestamp`.
+    /// Returns the version, which starts at 1 and increases with each publish. Nacos 1.x calls it
+    /// the datum's `timestamp`.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.fixed().version
     }
 
-    /// Revision that created it.
+    /// Returns the revision that created the config.
     #[must_use]
     pub fn create_revision(&self) -> Revision {
         self.fixed().create_revision
     }
 
-    /// Revision that wrote it last.
+    /// Returns the revision of the last write.
     #[must_use]
     pub fn modify_revision(&self) -> Revision {
         self.fixed().modify_revision
     }
 
-    /// The leader's time of the last write.
+    /// Returns the time of the last write, by the leader's clock.
     #[must_use]
     pub fn modified(&self) -> LogTime {
         self.fixed().modified
     }
 
-    /// The descriptive fields.
+    /// Decodes the metadata.
     #[must_use]
     pub fn detail(&self) -> ConfigDetail {
-        // The bytes were encoded by `next`, or checked when the row was read.
+        // Decoding cannot fail: the bytes were encoded by `next` or validated when the row was
+        // read.
         let wire::ConfigDetail {
             app,
             tags,
@@ -168,14 +171,14 @@ impl ConfigDatum {
         }
     }
 
-    /// `encryptedDataKey`
+    /// Returns the `encryptedDataKey`, or an empty string if there is none.
     #[must_use]
     pub fn encrypted_data_key(&self) -> String {
         if self.fixed().has_data_key { self.detail().encrypted_data_key } else { String::new() }
     }
 
-    /// What a publish makes of the configuration that was there before it: in the allocation of its
-    /// draft, if there is one.
+    /// Returns the entry that results from applying `publish` to `before`. Reuses the allocation of
+    /// `draft` if possible.
     fn next(
         before: Option<&Self>,
         publish: &Publish,
@@ -224,8 +227,8 @@ impl ConfigDatum {
         drafted.unwrap_or_else(|| Self::new(fixed, &publish.content, &detail))
     }
 
-    /// A draft with what only apply knows, unless it has other descriptive fields: the datum before it
-    /// may have changed since.
+    /// Fills in a prepared entry with the fields known only at apply time. Returns `None` if its
+    /// metadata is stale, which happens when the config changed after the entry was prepared.
     fn completed(mut self, fixed: &Fixed, detail: &wire::ConfigDetail) -> Option<Self> {
         let is_same = self.md5() == fixed.md5
             && self.fixed().content_bytes == fixed.content_bytes
@@ -240,7 +243,7 @@ impl ConfigDatum {
         set.map(|()| self)
     }
 
-    /// The value of the row that keeps it.
+    /// Converts the entry to its protobuf form.
     pub(crate) fn to_wire(&self) -> wire::ConfigDatum {
         let (content, detail) = self.parts();
         let Fixed {
@@ -280,7 +283,7 @@ impl ConfigDatum {
         Ok(Self::new(fixed, &datum.content, &detail))
     }
 
-    /// Its share of the state hash: everything but the content's bytes, which md5 stands for.
+    /// Returns the entry's contribution to the state hash. The MD5 stands in for the content.
     pub(crate) fn digest(&self, key: &GroupKey) -> u128 {
         let (_, detail) = self.parts();
         let fixed = self.fixed();
@@ -299,12 +302,13 @@ impl ConfigDatum {
     }
 }
 
-/// Records bound a content far below 4 GiB.
+/// Returns the content length. Record size limits keep it far below 4 GiB.
 fn content_bytes(content: &[u8]) -> u32 {
     u32::try_from(content.len()).unwrap_or(u32::MAX)
 }
 
-/// Why what is there may not be changed, if it may not.
+/// Checks the preconditions of a write. Returns the outcome to reject it with, or `None` if they
+/// hold.
 pub(crate) fn refusal(
     before: Option<&ConfigDatum>,
     expected: Option<ExpectedMd5>,
@@ -320,17 +324,19 @@ pub(crate) fn refusal(
     }
 }
 
-/// Whether a publish is long enough to be drafted.
+/// Returns whether a publish is large enough to be prepared outside the lock.
 pub(crate) fn is_drafted(publish: &Publish) -> bool {
     publish.content.len() >= DRAFTED_BYTES
 }
 
-/// The datum of a publish onto what seems to be there, but for what only apply knows.
+/// Builds the entry for a publish from the current config, without the revision and time that apply
+/// assigns.
 pub(crate) fn draft(before: Option<&ConfigDatum>, publish: &Publish) -> ConfigDatum {
     ConfigDatum::next(before, publish, None, Revision::default(), LogTime::default())
 }
 
-/// Publishes onto what is there: the new datum, or `None` when compare-and-set refuses.
+/// Applies a publish to `before`. Returns the reply and the new entry, or no entry if a
+/// precondition fails.
 pub(crate) fn publish(
     before: Option<&ConfigDatum>,
     publish: &Publish,
@@ -348,7 +354,7 @@ pub(crate) fn publish(
     (Some(datum), reply)
 }
 
-/// The row that keeps a configuration, on disk and in snapshots.
+/// Encodes a config as a row for the disk and snapshots.
 pub(crate) fn row(key: &GroupKey, datum: &ConfigDatum) -> Bytes {
     exact(&wire::Row {
         row: Some(wire::row::Row::Config(wire::ConfigRow {
@@ -358,7 +364,7 @@ pub(crate) fn row(key: &GroupKey, datum: &ConfigDatum) -> Bytes {
     })
 }
 
-/// Reads the configuration of a row.
+/// Decodes a config from a row.
 pub(crate) fn from_row(row: wire::ConfigRow) -> Result<(GroupKey, ConfigDatum), RecordError> {
     let key = GroupKey::from_record(&row.key)?;
     let datum = ConfigDatum::from_wire(row.datum.ok_or(RecordError::Field("datum"))?)?;

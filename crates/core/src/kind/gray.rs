@@ -1,7 +1,8 @@
-//! Gray releases: what some clients get instead of the formal content.
+//! Gray (canary) releases: alternative content that selected clients receive instead of the formal
+//! content.
 //!
-//! A release has a name, a rule that says for whom it is, and a priority. The one that matches with
-//! the highest priority is what a client sees; of equal ones the first by name.
+//! A gray release has a name, a rule that selects clients, and a priority. A client receives the
+//! matching release with the highest priority. Ties are broken by name.
 
 mod write;
 
@@ -17,29 +18,29 @@ use crate::write::{ExpectedMd5, Outcome, Reply, Writer};
 
 pub use self::write::{PublishGray, RemoveGray};
 
-/// Most releases of one configuration (`nacos.config.gray.version.max.count`).
+/// Maximum number of gray releases per config (`nacos.config.gray.version.max.count`).
 pub const MAX_RELEASES: usize = 10;
-/// Feature level from which the removal of a configuration withdraws its releases.
+/// Minimum feature level at which removing a config withdraws its gray releases.
 pub(crate) const WITHDRAWING_LEVEL: u32 = 5;
-/// Name of the release for a list of addresses.
+/// Name of the gray release that selects clients by IP address.
 pub const BETA: &str = "beta";
-/// What the name of a release for a tag begins with.
+/// Name prefix of gray releases that select clients by tag.
 pub const TAG_PREFIX: &str = "tag_";
 
-/// What is known of a client: its address as the edge saw it and the tag it carries, by which a release is
-/// chosen for it, and its application. Kept with a held poll: one allocation, a zero byte between them.
+/// A client's IP address, tag and application name. The address and tag select a gray release.
+/// Every long poll holds one, so the values share one allocation, separated by zero bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Labels(Box<str>);
 
 impl Labels {
-    /// Labels of an address and the tag of `Vipserver-Tag`, blank for none.
+    /// Creates labels from an IP address and the `Vipserver-Tag` value, which may be blank.
     #[must_use]
     pub fn new(ip: &str, tag: &str) -> Self {
         let (ip, tag) = (first_part(ip), first_part(tag).trim());
         Self(if tag.is_empty() { Box::from(ip) } else { format!("{ip}\0{tag}").into_boxed_str() })
     }
 
-    /// The same of a client whose application is known, which is shortened to 128 characters.
+    /// Adds the application name, truncated to 128 characters.
     #[must_use]
     pub fn of_app(self, app: &str) -> Self {
         let app = first_part(app).trim();
@@ -51,19 +52,19 @@ impl Labels {
         Self(format!("{ip}\0{tag}\0{app}").into_boxed_str())
     }
 
-    /// The address.
+    /// Returns the client's IP address.
     #[must_use]
     pub fn ip(&self) -> &str {
         self.0.split('\0').next().unwrap_or_default()
     }
 
-    /// The tag, if there is one.
+    /// Returns the client's tag, if any.
     #[must_use]
     pub fn tag(&self) -> Option<&str> {
         self.0.split('\0').nth(1).filter(|tag| !tag.is_empty())
     }
 
-    /// The application, if it is known.
+    /// Returns the client's application name, if known.
     #[must_use]
     pub fn app(&self) -> Option<&str> {
         self.0.split('\0').nth(2)
@@ -74,17 +75,17 @@ fn first_part(text: &str) -> &str {
     text.split('\0').next().unwrap_or_default()
 }
 
-/// For whom a release is.
+/// The rule that selects the clients of a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rule {
-    /// Clients at these addresses: a list with commas, which is not trimmed.
+    /// Clients whose IP address is in this comma-separated list. Items are not trimmed.
     Beta(Box<str>),
     /// Clients with this tag.
     Tag(Box<str>),
 }
 
 impl Rule {
-    /// The name of the release that has this rule.
+    /// Returns the name of the gray release for this rule.
     #[must_use]
     pub fn release_name(&self) -> String {
         match self {
@@ -93,7 +94,7 @@ impl Rule {
         }
     }
 
-    /// The kind as rules are written: `beta` or `tag`.
+    /// Returns the rule type: `beta` or `tag`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -102,7 +103,7 @@ impl Rule {
         }
     }
 
-    /// The addresses or the tag.
+    /// Returns the address list or the tag.
     #[must_use]
     pub fn expression(&self) -> &str {
         match self {
@@ -110,7 +111,7 @@ impl Rule {
         }
     }
 
-    /// The priority that releases of this kind have.
+    /// Returns the priority of gray releases with this rule type.
     #[must_use]
     pub const fn priority(&self) -> i32 {
         match self {
@@ -119,11 +120,11 @@ impl Rule {
         }
     }
 
-    /// Whether a client is inside.
+    /// Returns whether the rule selects a client with these labels.
     #[must_use]
     pub fn matches(&self, labels: &Labels) -> bool {
         match self {
-            // A client without an address is not meant by a comma at the end.
+            // A trailing comma must not match a client that has no address.
             Self::Beta(ips) => ips.trim_end_matches(',').split(',').any(|ip| ip == labels.ip()),
             Self::Tag(tag) => labels.tag() == Some(tag),
         }
@@ -133,37 +134,37 @@ impl Rule {
 /// One gray release. Immutable: a change replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gray {
-    /// `beta` or `tag_…`: unique within its configuration.
+    /// `beta` or `tag_…`. Unique within the config.
     pub name: Box<str>,
-    /// For whom.
+    /// The rule that selects clients.
     pub rule: Rule,
-    /// Higher ones are looked at first.
+    /// Releases with a higher priority are matched first.
     pub priority: i32,
-    /// What they get.
+    /// The content that selected clients receive.
     pub content: Bytes,
-    /// Of the content.
+    /// The MD5 of the content.
     pub md5: Md5,
-    /// From 1, +1 for each publish of this release.
+    /// Starts at 1 and increases with each publish of this gray release.
     pub version: u64,
-    /// Revision that created it.
+    /// The revision that created the gray release.
     pub create_revision: Revision,
-    /// Revision that wrote it last.
+    /// The revision of the last write.
     pub modify_revision: Revision,
-    /// The leader's time of the last write.
+    /// The time of the last write, by the leader's clock.
     pub modified: LogTime,
     /// `appName`
     pub app: Box<str>,
     /// `encryptedDataKey`
     pub encrypted_data_key: Box<str>,
-    /// The last writer.
+    /// The author of the last write.
     pub writer: Writer,
-    /// The history record of its configuration's removal, since which nobody gets it: until it is
-    /// published again, or the removal undone.
+    /// The ID of the history entry for the config removal that withdrew this release. No client
+    /// receives the release until it is published again or the removal is rolled back.
     pub withdrawn_by: Option<u64>,
 }
 
 impl Gray {
-    /// What a publish makes of the release that was there before it.
+    /// Returns the gray release that results from applying `publish` to `before`.
     fn next(
         before: Option<&Self>,
         publish: &PublishGray,
@@ -188,7 +189,7 @@ impl Gray {
         }
     }
 
-    /// Whether clients get it that it is for.
+    /// Returns whether the release is active, that is, not withdrawn.
     #[must_use]
     pub const fn is_in_force(&self) -> bool {
         self.withdrawn_by.is_none()
@@ -223,7 +224,7 @@ impl Gray {
             name: gray.name.into_boxed_str(),
             rule: rule_from_wire(gray.rule_kind, expression)?,
             priority: gray.priority,
-            // A slice would keep the whole row, or the file's block.
+            // Copy the content: a slice would keep the entire row or snapshot block in memory.
             content: Bytes::copy_from_slice(&gray.content),
             md5: md5_from_wire(&gray.md5)?,
             version: gray.version,
@@ -237,7 +238,7 @@ impl Gray {
         })
     }
 
-    /// Its share of the state hash: everything but the content's bytes, which md5 stands for.
+    /// Returns the release's contribution to the state hash. The MD5 stands in for the content.
     pub(crate) fn digest(&self, key: &GroupKey) -> u128 {
         let mut bare = self.to_wire();
         bare.content = Bytes::new();
@@ -246,7 +247,7 @@ impl Gray {
     }
 }
 
-/// Reads the kind of a rule.
+/// Decodes a rule from its stored type and expression.
 fn rule_from_wire(kind: u32, expression: Box<str>) -> Result<Rule, RecordError> {
     match kind {
         0 => Ok(Rule::Beta(expression)),
@@ -255,13 +256,12 @@ fn rule_from_wire(kind: u32, expression: Box<str>) -> Result<Rule, RecordError> 
     }
 }
 
-/// The releases of one configuration, the first that matches counts. Never empty. A clone refers to
-/// the same ones.
+/// The gray releases of one config, in matching order. Never empty. Clones share the releases.
 #[derive(Debug, Clone)]
 pub struct Releases(Arc<[Arc<Gray>]>);
 
 impl PartialEq for Releases {
-    /// By what they are, for which the revisions that wrote them stand.
+    /// Compares revisions, MD5s and withdrawal state, which together identify the releases.
     fn eq(&self, other: &Self) -> bool {
         let marks = |releases: &Self| -> Vec<_> {
             releases
@@ -277,7 +277,7 @@ impl PartialEq for Releases {
 impl Eq for Releases {}
 
 impl Releases {
-    /// Releases in any order; `None` when there are none.
+    /// Sorts `releases` into matching order. Returns `None` if the list is empty.
     pub(crate) fn of(mut releases: Vec<Arc<Gray>>) -> Option<Self> {
         releases.sort_by(|one, other| {
             other.priority.cmp(&one.priority).then_with(|| one.name.cmp(&other.name))
@@ -285,30 +285,30 @@ impl Releases {
         (!releases.is_empty()).then(|| Self(releases.into()))
     }
 
-    /// All of them, the one that is looked at first in front.
+    /// Iterates over the releases in matching order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Gray>> {
         self.0.iter()
     }
 
-    /// How many there are.
+    /// Returns the number of releases.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// The one of this name.
+    /// Returns the release with this name.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&Arc<Gray>> {
         self.0.iter().find(|gray| *gray.name == *name)
     }
 
-    /// The one that a client sees.
+    /// Returns the first active release that selects a client with these labels.
     #[must_use]
     pub fn matching(&self, labels: &Labels) -> Option<&Arc<Gray>> {
         self.0.iter().find(|gray| gray.is_in_force() && gray.rule.matches(labels))
     }
 
-    /// The same, of which those that were withdrawn by one record are so by another, or by none.
+    /// Returns a copy in which each `withdrawn_by` equal to `before` is replaced by `after`.
     pub(crate) fn rewithdrawn(&self, before: Option<u64>, after: Option<u64>) -> Self {
         let rewithdrawn = |gray: &Arc<Gray>| {
             if gray.withdrawn_by != before {
@@ -319,37 +319,37 @@ impl Releases {
         Self(self.iter().map(rewithdrawn).collect())
     }
 
-    /// The others, with one more.
+    /// Returns `before` with `gray` added, replacing any release of the same name.
     pub(crate) fn with(before: Option<&Self>, gray: &Arc<Gray>) -> Option<Self> {
         let mut all = Self::without(before, &gray.name);
         all.push(Arc::clone(gray));
         Self::of(all)
     }
 
-    /// All but the one of this name.
+    /// Returns the releases of `before` except the one called `name`.
     pub(crate) fn without(before: Option<&Self>, name: &str) -> Vec<Arc<Gray>> {
         let kept = before.into_iter().flat_map(Self::iter).filter(|held| *held.name != *name);
         kept.cloned().collect()
     }
 }
 
-/// What a key has for everybody: the formal md5, and the releases that some see instead.
+/// All published versions of a config: the formal content's MD5 and the gray releases.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Standing {
-    /// Of the formal content.
+    /// The MD5 of the formal content, or `None` if there is no formal content.
     pub formal: Option<Md5>,
-    /// Releases, if there are any.
+    /// The gray releases, if any.
     pub releases: Option<Releases>,
 }
 
 impl Standing {
-    /// A key with these contents for everybody.
+    /// Creates a value without gray releases.
     #[must_use]
     pub const fn formal(md5: Option<Md5>) -> Self {
         Self { formal: md5, releases: None }
     }
 
-    /// What one client sees.
+    /// Returns the MD5 of the content that a client with these labels receives.
     #[must_use]
     pub fn md5_for(&self, labels: &Labels) -> Option<Md5> {
         let gray = self.releases.as_ref().and_then(|releases| releases.matching(labels));
@@ -357,7 +357,8 @@ impl Standing {
     }
 }
 
-/// Publishes onto what is there: the new release, or `None` when it is refused.
+/// Applies a gray publish. Returns the reply and the new release, or no release if the publish is
+/// rejected.
 pub(crate) fn publish(
     before: Option<&Releases>,
     publish: &PublishGray,
@@ -391,12 +392,12 @@ fn gray_row(key: &GroupKey, gray: wire::GrayDatum) -> Bytes {
     })
 }
 
-/// The row that keeps a release.
+/// Encodes a gray release as a row.
 pub(crate) fn row(key: &GroupKey, gray: &Gray) -> Bytes {
     gray_row(key, gray.to_wire())
 }
 
-/// Reads the release of a row.
+/// Decodes a gray release from a row.
 pub(crate) fn from_row(row: wire::GrayRow) -> Result<(GroupKey, Gray), RecordError> {
     let key = GroupKey::from_record(&row.key)?;
     Ok((key, Gray::from_wire(row.gray.ok_or(RecordError::Field("gray"))?)?))
@@ -453,7 +454,7 @@ mod tests {
             let wire::Row { row: Some(wire::row::Row::Gray(found)) } =
                 prost::Message::decode(row(&key, &gray)).unwrap()
             else {
-                panic!("a gray row")
+                panic!("expected a gray release row")
             };
             assert_eq!(from_row(found).unwrap(), (key.clone(), (*gray).clone()));
         }

@@ -1,10 +1,10 @@
-//! What was written before: one record for each publish and removal, from feature level 3 on.
+//! Config history: one entry per publish or removal, from feature level 3.
 //!
-//! A record keeps what the reference's does: the new content of a creation, the
-//! content *before* an update, the content that a removal took away. It refers to the datum itself,
-//! which nothing copies, until it is on disk: [`crate::store::Stub`]. Records are bounded in apply, by [`MAX_VERSIONS`] for each configuration and
-//! [`MAX_BYTES`] for all, and by age and a lower count in [`TrimHistory`], which the
-//! leader proposes now and then.
+//! As in Nacos, an entry stores the new content for a creation, the *previous* content for an
+//! update, and the deleted content for a removal. It shares the config's allocation until it is
+//! written to disk; see [`crate::store::Stub`]. Apply enforces [`MAX_VERSIONS`] per config and
+//! [`MAX_BYTES`] in total. The leader periodically proposes [`TrimHistory`] to enforce an age limit
+//! and a lower version limit.
 
 use std::sync::Arc;
 
@@ -19,31 +19,32 @@ use crate::time::{LogTime, Revision};
 use crate::wire::{self, RecordError, exact};
 use crate::write::{Cause, Writer};
 
-/// Most records of one configuration, all its releases together. The oldest gives way.
+/// Maximum history entries per config, including those of its gray releases. The oldest is evicted.
 pub const MAX_VERSIONS: usize = 100;
-/// Most bytes of disk for all records together: what they keep, and [`OVERHEAD_BYTES`] for each. The
-/// oldest give way. Apply enforces this limit without the metadata of gray releases, as released
-/// versions do; the leader proposes a [`TrimHistory`] for the rest.
+/// Maximum total size of the history, counting each entry's payload plus [`OVERHEAD_BYTES`]. The
+/// oldest entries are evicted. Apply enforces this limit without the metadata of gray releases, as
+/// released versions do; the leader proposes a [`TrimHistory`] for the rest.
 pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
-/// What a record counts besides what it keeps. More than it takes on disk, for it also takes some 200
-/// bytes of memory: there are to be at most half a million.
+/// Size charged per entry in addition to its payload. It exceeds the real disk overhead because
+/// each entry also uses about 200 bytes of memory; this value caps the history at about 500,000
+/// entries.
 pub const OVERHEAD_BYTES: u64 = 2048;
-/// Records are kept from this feature level on.
+/// Minimum feature level at which history is recorded.
 pub const LEVEL: u32 = 3;
 
-/// What a write did.
+/// The type of write that a history entry records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// `I`: created; the record has the new content.
+    /// `I`: a creation. The entry stores the new content.
     Insert,
-    /// `U`: replaced; the record has the content before it.
+    /// `U`: an update. The entry stores the previous content.
     Update,
-    /// `D`: removed; the record has what was there.
+    /// `D`: a removal. The entry stores the deleted content.
     Delete,
 }
 
 impl Operation {
-    /// The reference's letter.
+    /// Returns the Nacos `opType` letter.
     #[must_use]
     pub const fn letter(self) -> &'static str {
         match self {
@@ -71,17 +72,17 @@ impl Operation {
     }
 }
 
-/// What a record keeps.
+/// The payload of a history entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kept {
-    /// The formal content with all its fields.
+    /// The formal content and its metadata.
     Formal(ConfigDatum),
     /// A gray release.
     Gray(Arc<Gray>),
 }
 
 impl Kept {
-    /// The content.
+    /// Returns the content.
     #[must_use]
     pub fn content(&self) -> Bytes {
         match self {
@@ -90,7 +91,7 @@ impl Kept {
         }
     }
 
-    /// Of the content.
+    /// Returns the MD5 of the content.
     #[must_use]
     pub fn md5(&self) -> Md5 {
         match self {
@@ -99,7 +100,7 @@ impl Kept {
         }
     }
 
-    /// Name of the gray release.
+    /// Returns the gray release's name, or `None` for formal content.
     #[must_use]
     pub fn gray_name(&self) -> Option<&str> {
         match self {
@@ -109,26 +110,26 @@ impl Kept {
     }
 }
 
-/// One record. Immutable.
+/// A complete history entry, including its payload. Immutable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
-    /// From 1, one more for each record of the cluster: the reference's `nid`.
+    /// The cluster-wide sequential ID, starting at 1. Nacos calls it `nid`.
     pub id: u64,
-    /// Of which configuration.
+    /// The config's key.
     pub key: GroupKey,
-    /// What was done.
+    /// The type of write.
     pub operation: Operation,
-    /// To what.
+    /// The recorded content and metadata.
     pub kept: Kept,
-    /// Who did it, and from where.
+    /// The author's user name and IP address.
     pub writer: Writer,
-    /// Why.
+    /// The reason for the write.
     pub cause: Cause,
-    /// By which command: the records of one atomic change share it.
+    /// The revision of the command. All entries of an atomic change share it.
     pub revision: Revision,
-    /// The leader's time of it.
+    /// The time of the write, by the leader's clock.
     pub time: LogTime,
-    /// How many records that command wrote; 0: not known.
+    /// The number of entries that the command wrote, or 0 if unknown.
     pub parts: u32,
 }
 
@@ -155,7 +156,7 @@ impl History {
         }
     }
 
-    /// Length of what it keeps.
+    /// Returns the payload size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match &self.kept {
             Kept::Formal(datum) => datum.bytes(),
@@ -174,10 +175,10 @@ impl History {
         }
     }
 
-    /// Its share of the state hash. For what it keeps stand md5, version and the revision that wrote
-    /// it: the hash covered all of it while it was in force.
+    /// Returns the entry's contribution to the state hash. The payload is represented by its MD5,
+    /// version and revision, because the hash covered all of it while it was current.
     pub(crate) fn digest(&self) -> u128 {
-        // How many records there were changes nothing of them.
+        // `parts` describes the command rather than this entry, so it is not hashed.
         let Self { id, key, operation, kept, writer, cause, revision, time, parts: _ } = self;
         let (written, version) = match kept {
             Kept::Formal(datum) => (datum.modify_revision(), datum.version()),
@@ -200,14 +201,14 @@ impl History {
     }
 }
 
-/// Removes old history records, the oldest first.
+/// A command that removes old history entries, oldest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrimHistory {
-    /// Those that were written before.
+    /// Removes entries written before this time.
     pub before: LogTime,
-    /// And those of a configuration beyond its newest so many; 0: none.
+    /// Also removes all but the newest `versions` entries of each config. 0 disables this rule.
     pub versions: u32,
-    /// At most so many in one go.
+    /// Maximum number of entries that the command removes.
     pub limit: u32,
 }
 
@@ -223,12 +224,12 @@ impl TrimHistory {
     }
 }
 
-/// The row that keeps a record.
+/// Encodes a history entry as a row.
 pub(crate) fn row(history: &History) -> Bytes {
     exact(&wire::Row { row: Some(wire::row::Row::History(history.to_wire())) })
 }
 
-/// Reads the record of an encoded row.
+/// Decodes a history entry from the bytes of a row.
 pub(crate) fn decode(row: Bytes) -> Result<History, RecordError> {
     match wire::Row::decode(row)?.row {
         Some(wire::row::Row::History(row)) => from_row(row),
@@ -236,7 +237,7 @@ pub(crate) fn decode(row: Bytes) -> Result<History, RecordError> {
     }
 }
 
-/// Reads the record of a row.
+/// Decodes a history entry from a parsed row.
 pub(crate) fn from_row(row: wire::HistoryRow) -> Result<History, RecordError> {
     let kept = match (row.formal, row.gray) {
         (Some(datum), None) => Kept::Formal(ConfigDatum::from_wire(datum)?),

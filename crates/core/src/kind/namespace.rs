@@ -1,5 +1,5 @@
-//! Namespaces as somebody made them. A configuration needs none to be there: a
-//! namespace is a name and a description.
+//! Explicitly created namespaces. A namespace record holds only a display name and a description;
+//! configs can be published to a namespace ID that has no record.
 
 use std::sync::Arc;
 
@@ -10,28 +10,28 @@ use crate::key::NamespaceId;
 use crate::time::{LogTime, Revision};
 use crate::wire::{self, RecordError, exact};
 
-/// Most namespaces.
+/// Maximum number of namespaces.
 pub const MAX_NAMESPACES: usize = 10_000;
 
 /// A namespace. Immutable: a change replaces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Namespace {
-    /// Its id.
+    /// The namespace ID.
     pub id: NamespaceId,
     /// `namespaceShowName`
     pub name: Box<str>,
     /// `namespaceDesc`
     pub description: Box<str>,
-    /// Revision that created it.
+    /// The revision that created the namespace.
     pub create_revision: Revision,
-    /// Revision that wrote it last.
+    /// The revision of the last write.
     pub modify_revision: Revision,
-    /// The leader's time of the last write.
+    /// The time of the last write, by the leader's clock.
     pub modified: LogTime,
 }
 
 impl Namespace {
-    /// What a command makes of the namespace that was there before it.
+    /// Returns the namespace that results from applying `set` to `before`.
     pub(crate) fn next(
         before: Option<&Self>,
         set: &SetNamespace,
@@ -48,22 +48,23 @@ impl Namespace {
         })
     }
 
-    /// Its share of the state hash.
+    /// Returns the namespace's contribution to the state hash.
     pub(crate) fn digest(&self) -> u128 {
         u128::from_be_bytes(Md5::of(&row(self)).0)
     }
 }
 
-/// Creates a namespace, or changes its texts.
+/// A command that creates a namespace or updates its name and description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetNamespace {
-    /// Which one.
+    /// The namespace ID.
     pub id: NamespaceId,
     /// `namespaceShowName`
     pub name: String,
     /// `namespaceDesc`
     pub description: String,
-    /// Create: refused when there is one. Otherwise: nothing when there is none.
+    /// If true, creates the namespace and fails if it exists. If false, updates it and changes
+    /// nothing if it is missing.
     pub is_new: bool,
 }
 
@@ -84,12 +85,12 @@ impl SetNamespace {
     }
 }
 
-/// Removes a namespace. Its configurations stay.
+/// A command that removes a namespace record. Its configs are not removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveNamespace {
-    /// Which one.
+    /// The namespace ID.
     pub id: NamespaceId,
-    /// Even if it holds configurations.
+    /// Whether to remove the namespace even if it contains configs.
     pub force: bool,
 }
 
@@ -104,7 +105,7 @@ impl RemoveNamespace {
     }
 }
 
-/// The row that keeps a namespace.
+/// Encodes a namespace as a row.
 pub(crate) fn row(namespace: &Namespace) -> Bytes {
     let Namespace { id, name, description, create_revision, modify_revision, modified } = namespace;
     exact(&wire::Row {
@@ -119,7 +120,7 @@ pub(crate) fn row(namespace: &Namespace) -> Bytes {
     })
 }
 
-/// Reads the namespace of a row.
+/// Decodes a namespace from a row.
 pub(crate) fn from_row(row: wire::NamespaceRow) -> Result<Namespace, RecordError> {
     Ok(Namespace {
         id: NamespaceId::parse(&row.id)?,

@@ -1,4 +1,5 @@
-//! Replies kept per proposing node, so that a proposal applied once is never applied again.
+//! Proposal deduplication. Replies are cached per proposing node (origin), so that a retried
+//! proposal is applied only once.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +9,12 @@ use crate::time::Revision;
 use crate::wire::{self, RecordError, exact};
 use crate::write::{Outcome, ProposalId, Reply};
 
-/// Most replies kept for one origin. A node keeps fewer proposals than this open.
+/// Maximum cached replies per origin. A node has fewer proposals than this in flight.
 pub const MAX_REPLIES: usize = 4096;
-/// Most origins kept. The one that proposed longest ago gives way.
+/// Maximum number of origins. The least recently active origin is evicted.
 pub const MAX_ORIGINS: usize = 64;
 
-/// What one origin proposed and may still ask about.
+/// The deduplication window of one origin: replies to the proposals that it may still retry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Origin {
     nonce: u64,
@@ -22,19 +23,19 @@ pub struct Origin {
     replies: BTreeMap<u64, Reply>,
 }
 
-/// What to do with a proposal.
+/// The result of the duplicate check for a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Apply it and keep the reply.
+    /// The proposal is new: apply it and cache the reply.
     Apply,
-    /// It was applied: answer this.
+    /// The proposal is a duplicate: return this cached reply.
     Repeat(Reply),
-    /// Older than what its origin still has open: refuse.
+    /// The proposal is older than the origin's window: reject it.
     Superseded,
 }
 
 impl Origin {
-    /// Looks a proposal up and forgets what its floor closes.
+    /// Checks a proposal against the window, and drops the replies below the proposal's floor.
     pub(crate) fn admit(&mut self, id: ProposalId, revision: Revision) -> Verdict {
         if id.nonce < self.nonce {
             return Verdict::Superseded;
@@ -53,7 +54,8 @@ impl Origin {
         self.replies.get(&id.sequence).map_or(Verdict::Apply, |reply| Verdict::Repeat(*reply))
     }
 
-    /// Keeps a reply. Past [`MAX_REPLIES`] the oldest are forgotten and the floor rises over them.
+    /// Caches a reply. Beyond [`MAX_REPLIES`], evicts the oldest replies and raises the floor past
+    /// them.
     pub(crate) fn keep(&mut self, sequence: u64, reply: Reply) {
         self.replies.insert(sequence, reply);
         while self.replies.len() > MAX_REPLIES {
@@ -63,30 +65,30 @@ impl Origin {
         }
     }
 
-    /// The reply to one proposal of one start.
+    /// Returns the cached reply to proposal `sequence` of incarnation `nonce`.
     pub(crate) fn kept(&self, nonce: u64, sequence: u64) -> Option<Reply> {
         if nonce == self.nonce { self.replies.get(&sequence).copied() } else { None }
     }
 
-    /// The revision of its last proposal.
+    /// Returns the revision of the origin's latest proposal.
     pub(crate) const fn seen(&self) -> Revision {
         self.seen
     }
 
-    /// Replies kept.
+    /// Returns the number of cached replies.
     #[must_use]
     pub fn len(&self) -> usize {
         self.replies.len()
     }
 
-    /// Whether no reply is kept.
+    /// Returns whether no reply is cached.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.replies.is_empty()
     }
 }
 
-/// The answer to a superseded proposal.
+/// Returns the reply to a superseded proposal.
 pub(crate) const fn superseded(revision: Revision) -> Reply {
     Reply { revision, version: 0, outcome: Outcome::Superseded }
 }
@@ -157,7 +159,7 @@ mod tests {
         let wire::Row { row: Some(wire::row::Row::Origin(row)) } =
             prost::Message::decode(row).unwrap()
         else {
-            panic!("an origin row")
+            panic!("expected an origin row")
         };
         assert_eq!(from_row(row).unwrap(), (7, origin));
     }

@@ -1,4 +1,4 @@
-//! An instance of a service as somebody published it.
+//! A service instance as its client registered it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,18 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use super::key::{DEFAULT_CLUSTER, ServiceKey};
 
-/// Unhealthy without a beat for longer (`preserved.heart.beat.timeout`).
+/// Default heartbeat timeout before an instance is marked unhealthy
+/// (`preserved.heart.beat.timeout`).
 const BEAT_TIMEOUT_MS: u64 = 15_000;
-/// Removed without a beat for longer (`preserved.ip.delete.timeout`).
+/// Default heartbeat timeout before an instance is removed (`preserved.ip.delete.timeout`).
 const DELETE_TIMEOUT_MS: u64 = 30_000;
 
-/// Texts by name, in the order in which they were given.
+/// String key-value pairs, in insertion order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Metadata(Box<[(Box<str>, Box<str>)]>);
 
 impl Metadata {
-    /// Names and values by turns, no name twice; `None` when the last name has no value.
+    /// Builds metadata from alternating keys and values. Keys must be unique. Returns `None` if the
+    /// last key has no value.
     pub(super) fn of_pairs(texts: Vec<String>) -> Option<Self> {
         let mut pairs = Vec::with_capacity(texts.len() / 2);
         let mut texts = texts.into_iter().map(String::into_boxed_str);
@@ -28,61 +30,62 @@ impl Metadata {
         Some(Self(pairs.into()))
     }
 
-    /// One text.
+    /// Returns the value for `name`.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| &**key == name).map(|(_, value)| &**value)
     }
 
-    /// All of them.
+    /// Iterates over the pairs in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no pairs.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// These, and others put over them.
+    /// Returns this metadata merged with `others`, whose values take precedence.
     #[must_use]
     pub fn with(&self, others: &Self) -> Self {
         self.iter().filter(|(name, _)| others.get(name).is_none()).chain(others.iter()).collect()
     }
 
-    /// These without the names of others.
+    /// Returns this metadata without the keys of `others`.
     #[must_use]
     pub fn without(&self, others: &Self) -> Self {
         self.iter().filter(|(name, _)| others.get(name).is_none()).collect()
     }
 
-    /// How long an instance may be silent before it counts as unhealthy.
+    /// Returns the time without a heartbeat after which the instance is marked unhealthy.
     #[must_use]
     pub fn beat_timeout(&self) -> Duration {
         let given = self.millis("preserved.heart.beat.timeout");
         Duration::from_millis(given.unwrap_or(BEAT_TIMEOUT_MS))
     }
 
-    /// How long it may be silent before it is removed.
+    /// Returns the time without a heartbeat after which the instance is removed.
     #[must_use]
     pub fn delete_timeout(&self) -> Duration {
         let given = self.millis("preserved.ip.delete.timeout");
         Duration::from_millis(given.unwrap_or(DELETE_TIMEOUT_MS))
     }
 
-    /// A number of milliseconds: digits only, anything else does not count.
+    /// Parses the value for `name` as milliseconds. Returns `None` unless it consists only of
+    /// digits.
     #[must_use]
     pub fn millis(&self, name: &str) -> Option<u64> {
         let text = self.get(name)?;
         let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        // Clients read them as signed numbers.
+        // Clients parse these values as signed 64-bit integers.
         let number: Option<i64> = text.parse().ok().filter(|_| is_number);
         number.and_then(|number| u64::try_from(number).ok())
     }
 }
 
-/// The last value of a name counts.
+/// For a duplicate key, the last value wins.
 impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(pairs: I) -> Self {
         let mut kept: Vec<(&str, &str)> = Vec::new();
@@ -98,101 +101,103 @@ impl<'a> FromIterator<(&'a str, &'a str)> for Metadata {
     }
 }
 
-/// `instanceId` as answers show it.
+/// The form of `instanceId` in responses.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum InstanceId {
-    /// None at all.
+    /// The instance has no ID.
     #[default]
     Absent,
     /// `ip#port#cluster#group@@service`
     Simple,
-    /// The same of an instance that named no cluster: `ip#port#null#group@@service`.
+    /// `ip#port#null#group@@service`, for an instance registered without a cluster.
     NoCluster,
-    /// What the client gave.
+    /// An ID supplied by the client.
     Given(Box<str>),
 }
 
-/// An instance.
+/// A service instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Instance {
-    /// Any text that the edge lets in; mostly an address.
+    /// The host, usually an IP address. Only the API layer validates it.
     pub ip: Box<str>,
-    /// 0 to 65535.
+    /// The port, from 0 to 65535.
     pub port: u16,
-    /// `None`: [`DEFAULT_CLUSTER`].
+    /// The cluster name. `None` means [`DEFAULT_CLUSTER`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Box<str>>,
-    /// 0 to 10000; 0: no traffic.
+    /// The load balancing weight, from 0 (no traffic) to 10000.
     pub weight: f64,
-    /// Whether clients may be sent there.
+    /// Whether the instance may be returned to clients.
     pub enabled: bool,
-    /// Whether it gave a sign of life, or answered its check.
+    /// Whether the instance sends heartbeats or passes its health check.
     pub healthy: bool,
-    /// What it says of itself.
+    /// The metadata supplied by the client.
     #[serde(default, skip_serializing_if = "Metadata::is_empty")]
     pub metadata: Metadata,
-    /// How it is called.
+    /// The instance ID.
     #[serde(default)]
     pub id: InstanceId,
 }
 
-/// Reads a weight: a number that is one, or nothing.
+/// Parses a weight. Returns `None` unless it is a finite number.
 #[must_use]
 pub fn weight(text: &str) -> Option<f64> {
     text.trim().parse().ok().filter(|weight: &f64| weight.is_finite())
 }
 
-/// A host as it is looked up: an address of IPv6 without the brackets in which some clients put it.
+/// Strips the brackets that some clients put around an IPv6 address.
 #[must_use]
 pub fn bare(host: &str) -> &str {
     let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     inner.filter(|inner| inner.contains(':')).unwrap_or(host)
 }
 
-/// Host and port as addresses on the web have them: an address of IPv6 in brackets.
+/// Formats `host:port` as in a URL, with brackets around an IPv6 address.
 #[must_use]
 pub fn authority(host: &str, port: u16) -> String {
     let host = bare(host);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Where an instance is: what makes it the same one, whoever published it.
+/// The address that identifies an instance within a service, regardless of which client registered
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Place {
-    /// As of [`Instance`].
+    /// The host, as in [`Instance::ip`].
     pub ip: Box<str>,
-    /// As of [`Instance`].
+    /// The port.
     pub port: u16,
-    /// By name.
+    /// The cluster name.
     pub cluster: Box<str>,
 }
 
 impl Instance {
-    /// What is kept of a cluster's name: nothing of the default one, in which most instances are.
+    /// Returns the stored form of a cluster name: `None` for the default cluster, which most
+    /// instances use.
     #[must_use]
     pub fn kept_cluster(name: &str) -> Option<Box<str>> {
         (name != DEFAULT_CLUSTER).then(|| name.into())
     }
 
-    /// Its address; `None` when it gave a name.
+    /// Returns the IP address, or `None` if the instance was registered with a host name.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         bare(&self.ip).parse().ok()
     }
 
-    /// The name of its cluster.
+    /// Returns the cluster name.
     #[must_use]
     pub fn cluster(&self) -> &str {
         self.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER)
     }
 
-    /// Where it is.
+    /// Returns the address that identifies this instance.
     #[must_use]
     pub fn place(&self) -> Place {
         Place { ip: self.ip.clone(), port: self.port, cluster: self.cluster().into() }
     }
 
-    /// `instanceId`, if it has one.
+    /// Returns the `instanceId`, if any.
     #[must_use]
     pub fn instance_id(&self, service: &ServiceKey) -> Option<String> {
         let Self { ip, port, .. } = self;

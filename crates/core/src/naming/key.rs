@@ -1,4 +1,4 @@
-//! Identity of a service, and of whoever publishes instances of it.
+//! Identifiers of services and of the clients that register instances.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Separates the parts inside a [`ServiceKey`]; no part can hold it.
+/// Separates the parts of a [`ServiceKey`]. No part may contain it.
 const SEPARATOR: char = '\u{2}';
-/// What instances are in that name no cluster.
+/// The cluster of instances that are registered without one.
 pub const DEFAULT_CLUSTER: &str = "DEFAULT";
 
-/// Identity of a service: namespace, group and name in one shared text, ordered so.
+/// The key of a service, in one shared string. Keys sort by namespace, group, then name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ServiceKey(Arc<str>);
 
-/// A part is blank, or holds a control character.
+/// A part of a service key is blank or contains a control character.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the namespace, group and service name must not be blank or contain control characters")]
 pub struct InvalidService;
@@ -27,10 +27,10 @@ fn is_part(text: &str) -> bool {
 }
 
 impl ServiceKey {
-    /// Joins the three parts.
+    /// Validates and joins the three parts. The API layer applies stricter parameter checks.
     ///
     /// # Errors
-    /// [`InvalidService`]; the stricter rules of parameters are the edge's.
+    /// Returns [`InvalidService`] if a part is blank or contains a control character.
     pub fn new(namespace: &str, group: &str, name: &str) -> Result<Self, InvalidService> {
         if ![namespace, group, name].into_iter().all(is_part) {
             return Err(InvalidService);
@@ -38,10 +38,10 @@ impl ServiceKey {
         Ok(Self(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}{name}").into()))
     }
 
-    /// Reads the form that [`ServiceKey::as_str`] gives.
+    /// Parses the stored form returned by [`ServiceKey::as_str`].
     ///
     /// # Errors
-    /// [`InvalidService`] when a part is missing, one too many or wrong.
+    /// Returns [`InvalidService`] unless there are exactly three valid parts.
     pub fn from_record(text: &str) -> Result<Self, InvalidService> {
         let mut parts = text.split(SEPARATOR);
         let is_key = parts.by_ref().take(3).filter(|part| is_part(part)).count() == 3
@@ -49,7 +49,7 @@ impl ServiceKey {
         if is_key { Ok(Self(text.into())) } else { Err(InvalidService) }
     }
 
-    /// The three parts with separators; the form records keep.
+    /// Returns the stored form: the three parts joined by separators.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -59,25 +59,25 @@ impl ServiceKey {
         self.0.split(SEPARATOR).nth(index).unwrap_or_default()
     }
 
-    /// The namespace.
+    /// Returns the namespace ID.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.part(0)
     }
 
-    /// The group.
+    /// Returns the group name.
     #[must_use]
     pub fn group(&self) -> &str {
         self.part(1)
     }
 
-    /// The name.
+    /// Returns the service name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.part(2)
     }
 
-    /// `group@@name`, as most answers call it.
+    /// Returns `group@@name`, the form used in most Nacos responses.
     #[must_use]
     pub fn grouped(&self) -> String {
         format!("{}@@{}", self.group(), self.name())
@@ -111,10 +111,11 @@ impl fmt::Debug for ServiceKey {
     }
 }
 
-/// Who publishes: a gRPC connection by its id, or over HTTP the instance itself, `ip:port#true`.
+/// The ID of a publishing client: the connection ID for gRPC, or the instance's `ip:port#true` for
+/// HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId {
-    /// Of the text. First, so that clients are told apart without a look at it.
+    /// The hash of `text`. It comes first so that most comparisons do not read the string.
     hash: u64,
     text: Arc<str>,
 }
@@ -126,25 +127,25 @@ impl ClientId {
         Self { hash: hasher.finish(), text }
     }
 
-    /// The client of an instance that sends beats.
+    /// Returns the client ID of an HTTP instance, which sends heartbeats.
     #[must_use]
     pub fn of_address(ip: &str, port: u16) -> Self {
         Self::new(format!("{ip}:{port}#true").into())
     }
 
-    /// The client behind a connection.
+    /// Returns the client ID of a gRPC connection.
     #[must_use]
     pub fn of_connection(id: &str) -> Self {
         Self::new(id.into())
     }
 
-    /// Whether it lives by beats, not by a connection.
+    /// Returns whether the client's liveness depends on heartbeats rather than on a connection.
     #[must_use]
     pub fn sends_beats(&self) -> bool {
         self.text.ends_with("#true")
     }
 
-    /// The text.
+    /// Returns the ID as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text

@@ -1,24 +1,25 @@
-//! Which instances of a service a client is given.
+//! Selects the instances of a service that a query returns.
 
 use std::borrow::Cow;
 
 use super::instance::Instance;
 
-/// What a client asks for.
+/// The filter of an instance query.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Filter {
-    /// Names separated by commas, compared as they are; blank: all.
+    /// Comma-separated cluster names, not trimmed. Blank selects all clusters.
     pub clusters: Box<str>,
-    /// Only those that gave a sign of life.
+    /// Whether to return only healthy instances.
     pub healthy_only: bool,
 }
 
-/// What it is given.
+/// The result of an instance query.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listing<'a> {
-    /// Enabled ones of the wanted clusters, in the order they came.
+    /// The enabled instances of the requested clusters, in input order.
     pub instances: Vec<Cow<'a, Instance>>,
-    /// Too few are healthy, so all are called so: better some that fail than too few for all.
+    /// Whether the protect threshold was reached. All instances are then reported as healthy, so
+    /// that the few healthy ones are not overloaded.
     pub is_protected: bool,
 }
 
@@ -27,14 +28,15 @@ impl Filter {
         self.clusters.trim().is_empty() || self.clusters.split(',').any(|wanted| wanted == cluster)
     }
 
-    /// Chooses. `threshold` is the protect threshold of a service of which something was said;
-    /// `None`: nothing was, and there is no protection.
+    /// Filters `all`. `threshold` is the service's protect threshold, or `None` if the service has
+    /// no metadata, which disables protection.
     #[must_use]
     pub fn choose<'a>(&self, all: &'a [Instance], threshold: Option<f64>) -> Listing<'a> {
         let wanted = all.iter().filter(|it| it.enabled && self.wants(it.cluster()));
         let healthy = wanted.clone().filter(|it| it.healthy).count();
         let left: Vec<_> = wanted.filter(|it| it.healthy || !self.healthy_only).collect();
-        // The share is of those left, as in the reference: `healthy_only` leaves no unhealthy one.
+        // As in Nacos, the ratio is computed after filtering, so it is 1 when `healthy_only` is
+        // set.
         let is_protected = threshold.is_some_and(|threshold| {
             #[expect(clippy::cast_precision_loss, reason = "far fewer instances than 2^52")]
             let share = healthy as f64 / left.len() as f64;

@@ -1,11 +1,10 @@
-//! Who publishes which instances, on all nodes.
+//! The registry of ephemeral instances on all nodes.
 //!
-//! A record belongs to the node that took the registration, whichever the client asked. Each node
-//! has one set of records and only it changes them; copies of the others' sets come as deltas
-//! ([`set`]). What is seen of a service is put together from all sets ([`view`]): at each
-//! place the newest registration counts, so it does not matter how often a client was taken over or
-//! met at two nodes. What time does to records is in [`liveness`], what becomes of those whose node
-//! fell silent in [`silent`].
+//! A record is owned by the node that received the registration. Each node has one record set that
+//! only it modifies, and receives the other nodes' sets as deltas ([`set`]). The view of a service
+//! merges all sets ([`view`]). The newest registration at each address wins, so the result is the
+//! same however often a client moved between nodes. [`liveness`] handles heartbeats and expiry, and
+//! [`silent`] handles the records of unreachable nodes.
 
 pub mod liveness;
 pub mod set;
@@ -31,18 +30,18 @@ use super::instance::{Instance, Metadata, Place};
 use super::key::{ClientId, ServiceKey};
 use crate::time::WallClock;
 
-/// What one client publishes of one service, or that it does so no longer.
+/// One client's instances of one service, or a tombstone for them.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Published {
-    /// These instances.
+    /// The registered instances.
     Live(Box<[Instance]>),
-    /// It was taken back: older registrations at these places do not count. Kept for a while, so
-    /// that no copy brings them back.
+    /// A tombstone that overrides older registrations at these addresses. It is retained for a
+    /// while so that a stale replica cannot restore them.
     Gone(Box<[Place]>),
 }
 
 impl Published {
-    /// Bytes of addresses and metadata: all else is short.
+    /// Returns the size of the addresses and metadata in bytes. All other fields are small.
     fn text_bytes(&self) -> usize {
         let of_instance = |instance: &Instance| {
             let metadata = instance.metadata.iter().map(|(name, value)| name.len() + value.len());
@@ -55,15 +54,15 @@ impl Published {
     }
 }
 
-/// What a client said of a service. It never changes: a newer one takes its place, in its set and in
-/// its service, which share it.
+/// One client's registration for one service. Immutable: a newer record replaces it. The record set
+/// and the service entry share it.
 #[derive(Debug, PartialEq)]
 struct Registration {
     service: ServiceKey,
     client: ClientId,
-    /// Of its set when this was written.
+    /// The version of the record set at which this record was written.
     version: u64,
-    /// When it was registered, by the clock of all nodes ([`Contents::stamp`]).
+    /// The registration time, by the hybrid logical clock ([`Contents::stamp`]).
     stamp: u64,
     published: Published,
 }
@@ -71,33 +70,35 @@ struct Registration {
 #[derive(Debug)]
 struct Held {
     record: Arc<Registration>,
-    /// The last sign of life, or when it went. Of this node's own records.
+    /// The time of the last heartbeat or of the deregistration. Used only for this node's own
+    /// records.
     beat: Instant,
 }
 
-/// A service as this node knows it.
+/// This node's records for one service.
 #[derive(Debug, Default)]
 struct KnownService {
-    /// By client and set.
+    /// The records, by client and record set.
     records: BTreeMap<(ClientId, SetId), Held>,
-    /// Number of the last change: no two changes at this node have one number.
+    /// The sequence number of the last change, unique on this node.
     changed: u64,
-    /// `lastRefTime` at the least: larger than any that was told before the last change.
+    /// The lower bound for `lastRefTime`: greater than any value returned before the last change.
     refreshed_ms: u64,
-    /// Somebody removed it: what is left of its instances does not count until one comes.
+    /// Whether the service was deleted. Its tombstones are then ignored until a new instance
+    /// registers.
     is_removed: bool,
 }
 
 impl KnownService {
-    /// Whether it was removed and has no instance any more: one that went may be heard of later than the
-    /// removal.
+    /// Returns whether the service was deleted and has no instances. The deregistration of its last
+    /// instance can arrive after the deletion.
     fn is_gone(&self) -> bool {
         let live = |held: &Held| matches!(held.record.published, Published::Live(_));
         self.is_removed && !self.records.values().any(live)
     }
 
     fn change(&mut self, number: u64, now_ms: u64) {
-        // Clients pass over a list that is not newer than theirs, which may be of this moment.
+        // Clients ignore a list that is not newer than theirs, which may be from this millisecond.
         (self.changed, self.refreshed_ms) = (number, now_ms.max(self.refreshed_ms) + 1);
     }
 }
@@ -107,24 +108,25 @@ struct Contents {
     me: SetId,
     services: HashMap<ServiceKey, KnownService>,
     sets: BTreeMap<SetId, Set>,
-    /// When the beats of this node's own records are looked at next, by version.
+    /// The next heartbeat check of each of this node's records, as (time, version).
     due: BinaryHeap<Reverse<(Instant, u64)>>,
-    /// Beats that came here for clients of other nodes, by the versions of their records.
+    /// Heartbeats received here for other nodes' clients, as record versions to forward.
     beats: BTreeMap<SetId, BTreeSet<u64>>,
-    /// What was looked at of silent sets. Empty when it has changed how any set is kept up.
+    /// Sweep progress for each orphaned set. Cleared whenever the sync state of any set changes.
     left: BTreeMap<SetId, Left>,
     wall_ms: WallClock,
-    /// The largest time that any node is known to have written at, in microseconds.
+    /// The latest write time seen from any node, in microseconds.
     clock_us: u64,
     changes: u64,
-    /// Of the services that have no record: number of the last change of any of them.
+    /// The sequence number of the last change to any service that now has no records.
     absent: u64,
-    /// What changed since somebody took it.
+    /// The services that changed since the last call to [`Registry::changed`].
     dirty: Changed,
     said: Option<Said>,
 }
 
-/// What operators say of an instance: its metadata with theirs over it, if they said anything.
+/// Returns an instance's metadata merged with the operator's override, or `None` if there is no
+/// override.
 pub type Word = dyn Fn(&ServiceKey, &Instance) -> Option<Metadata> + Send + Sync;
 
 struct Said(Box<Word>);
@@ -135,49 +137,50 @@ impl fmt::Debug for Said {
     }
 }
 
-/// Which services changed.
+/// The set of services that changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Changed {
-    /// These,
+    /// The services known to have changed.
     pub services: BTreeSet<ServiceKey>,
-    /// or any.
+    /// Whether any other service may also have changed.
     pub any: bool,
 }
 
-/// What services look like from this node. Shared by all who serve.
+/// This node's view of all ephemeral instances. Shared by all request handlers.
 #[derive(Debug)]
 pub struct Registry {
     contents: RwLock<Contents>,
-    /// A permit when there is something dirty.
+    /// Signaled when there are changed services to collect.
     news: Notify,
-    /// Wakes those who wait for a change of this node's own set.
+    /// Signaled when this node's own record set changes.
     own: Notify,
     expires: AtomicBool,
 }
 
-/// Position in a set.
+/// A version of a record set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// In whose set.
+    /// The record set.
     pub set: SetId,
-    /// Of that set.
+    /// The version within that set.
     pub version: u64,
 }
 
 impl Contents {
-    /// Microseconds since 1970 by the clock that is furthest ahead: deltas carry it.
+    /// Returns the Unix time in microseconds by the most advanced clock seen. Deltas propagate it
+    /// between nodes.
     fn now_us(&self) -> u64 {
         self.wall_ms.read().saturating_mul(1000).max(self.clock_us)
     }
 
-    /// The same, and it grows with each call: so a later registration has a larger one wherever it is
-    /// made.
+    /// Returns a strictly increasing timestamp, so that a later registration wins regardless of
+    /// which node received it.
     fn stamp(&mut self) -> u64 {
         self.clock_us = self.now_us().max(self.clock_us + 1);
         self.clock_us
     }
 
-    /// A service looks different now.
+    /// Records that the view of a service changed.
     fn touch(&mut self, key: &ServiceKey) {
         self.changes += 1;
         let (changed, now_ms) = (self.changes, self.now_us() / 1000);
@@ -188,7 +191,7 @@ impl Contents {
         self.note(key.clone());
     }
 
-    /// Has those look at a service who go by what it was.
+    /// Marks a service as changed for the orphan sweep and for subscribers.
     fn note(&mut self, service: ServiceKey) {
         self.left.values_mut().for_each(|left| left.note_change(&service));
         self.dirty.services.insert(service);
@@ -199,7 +202,7 @@ impl Contents {
         records.get(&(client.clone(), set)).map(|held| &*held.record)
     }
 
-    /// Writes a record of this node's own set.
+    /// Writes a record to this node's own set.
     fn write_own(
         &mut self,
         service: &ServiceKey,
@@ -223,8 +226,8 @@ impl Contents {
         Written { set: me, version }
     }
 
-    /// Puts a record in the place of the one that its client had in that set. Of another node's set:
-    /// gives what this node has of the client itself.
+    /// Stores a record, replacing the client's previous record in that set. If the set belongs to
+    /// another node, returns this node's own record for the same client.
     fn put(
         &mut self,
         id: SetId,
@@ -252,7 +255,7 @@ impl Contents {
         mine
     }
 
-    /// Takes a record out of the copy of a set.
+    /// Removes a record from the local copy of a set.
     fn drop_version(&mut self, id: SetId, version: u64) {
         let Some(record) = self.sets.get_mut(&id).and_then(|set| set.leave(version)) else {
             return;
@@ -269,7 +272,7 @@ impl Contents {
         }
     }
 
-    /// The newest registration of a client for a service, wherever it is.
+    /// Returns a client's newest record for a service, from any set.
     fn newest(&self, service: &ServiceKey, client: &ClientId) -> Option<(SetId, &Registration)> {
         let records = &self.services.get(service)?.records;
         let of_client = records.range((client.clone(), SetId::FIRST)..);
@@ -281,7 +284,7 @@ impl Contents {
 }
 
 impl Registry {
-    /// An empty registry of a node. `epoch` grows with each start of it.
+    /// Creates an empty registry. `epoch` must increase with each start of the node.
     #[must_use]
     pub fn new(node: u64, epoch: u64, wall_ms: WallClock) -> Self {
         let me = SetId { node, epoch };
@@ -303,7 +306,8 @@ impl Registry {
         Self { contents: RwLock::new(contents), news: Notify::new(), own: Notify::new(), expires }
     }
 
-    /// Time-outs go by what operators say, too. Called under the registry's lock.
+    /// Sets the metadata override lookup, so that overrides also apply to heartbeat timeouts. The
+    /// lookup runs under the registry lock.
     pub fn heed(&self, said: Box<Word>) {
         self.contents.write().said = Some(Said(said));
     }
@@ -312,7 +316,7 @@ impl Registry {
         self.contents.read()
     }
 
-    /// Changes something, and wakes those who wait for it.
+    /// Runs `change` under the write lock, then wakes the tasks that wait for changes.
     fn write<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> T {
         let mut contents = self.contents.write();
         let me = contents.me;
@@ -331,10 +335,11 @@ impl Registry {
         done
     }
 
-    /// Publishes instances of a client that belongs to this node: in the place of all that it
-    /// published of the service before. One that sends beats may have taken them back at another
-    /// node just now, so it is registered anew even if nothing else is new. True when it published
-    /// nothing of the service here.
+    /// Registers the instances of a client of this node, replacing its previous instances of the
+    /// service. Returns true if the client had none on this node.
+    ///
+    /// A heartbeat client always gets a new record, even for identical instances, because it may
+    /// have just deregistered them on another node.
     pub fn register(
         &self,
         service: &ServiceKey,
@@ -351,7 +356,7 @@ impl Registry {
                 _ => None,
             };
             if let Some((version, true)) = before {
-                // The same again is a sign of life, and news to nobody.
+                // An identical registration counts as a heartbeat and notifies no subscriber.
                 contents.beat_own(version, now);
                 return false;
             }
@@ -361,9 +366,9 @@ impl Registry {
         })
     }
 
-    /// Takes back what a client published. `place` is what the client says it was: a copy that a
-    /// lost node left there goes, too, and what a node has that is out of reach. `None` when there was
-    /// nothing.
+    /// Deregisters a client's instances. `place` is the address that the client supplied; it is
+    /// used to also remove a record left by a failed node or held by an unreachable one. Returns
+    /// `None` if there was nothing to remove.
     pub fn deregister(
         &self,
         service: &ServiceKey,
@@ -391,7 +396,8 @@ impl Registry {
         })
     }
 
-    /// Whose record the newest one of a client is: where its requests are to go.
+    /// Returns the set that holds a client's newest live record. The client's requests should go to
+    /// that set's node.
     #[must_use]
     pub fn holder(&self, service: &ServiceKey, client: &ClientId) -> Option<SetId> {
         self.read()
@@ -399,12 +405,12 @@ impl Registry {
             .and_then(|(set, record)| matches!(record.published, Published::Live(_)).then_some(set))
     }
 
-    /// Something that the cluster has agreed upon of a service is different.
+    /// Marks a service as changed after its Raft-replicated data changed.
     pub fn touch(&self, service: &ServiceKey) {
         self.write(|contents| contents.touch(service));
     }
 
-    /// Anything may be different: the agreed state was replaced.
+    /// Marks all services as changed after the Raft-replicated state was replaced.
     pub fn touch_all(&self) {
         self.write(|contents| {
             contents.changes += 1;
@@ -419,13 +425,14 @@ impl Registry {
         });
     }
 
-    /// Number of the last change of any service.
+    /// Returns the sequence number of the last change to any service.
     #[must_use]
     pub fn change(&self) -> u64 {
         self.read().changes
     }
 
-    /// Waits until services changed, and takes which. For one caller.
+    /// Waits for changes, then returns and clears the set of changed services. Supports only one
+    /// caller.
     pub async fn changed(&self) -> Changed {
         loop {
             let dirty = std::mem::take(&mut self.contents.write().dirty);
@@ -436,7 +443,7 @@ impl Registry {
         }
     }
 
-    /// This node's own set.
+    /// Returns the ID of this node's own record set.
     #[must_use]
     pub fn me(&self) -> SetId {
         self.read().me

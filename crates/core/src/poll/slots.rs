@@ -1,8 +1,8 @@
-//! The shared half of held polls: where their ends are written, and the table of their deadlines.
+//! The shared state of long polls: result slots and the deadline table.
 //!
-//! Deadlines are counted in ticks of 100 ms. The polls of one tick form a list through their
-//! slots, so that a deadline costs three numbers, arming and disarming are O(log of the ticks in
-//! use), and nothing of an answered poll stays behind.
+//! Deadlines are counted in ticks of 100 ms. The polls of one tick form an intrusive linked list. A
+//! deadline therefore costs three integers, setting or clearing it is O(log n) in the ticks in use,
+//! and a completed poll leaves no timer behind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use std::task::{Context, Waker};
 use crate::kind::gray::Labels;
 use crate::watch::{Announcement, NIL, Slab, slot_bytes};
 
-/// No deadline. The last tick that can be used is the one before.
+/// Means no deadline. The last usable tick is `NEVER - 1`.
 pub(super) const NEVER: u32 = u32::MAX;
 
 const _: () = assert!(slot_bytes::<PollSlot>() <= 64);
 
-/// How a poll ended, or that it did not yet. Whoever writes the first end wins.
+/// The state of a poll. The first result written wins.
 #[derive(Debug)]
 pub(super) enum Ending {
     Waiting,
@@ -30,27 +30,27 @@ pub(super) struct PollSlot {
     waker: Option<Waker>,
     outcome: Ending,
     tick: u32,
-    /// Neighbours in the list of the tick.
+    /// Links in the tick's list.
     before: u32,
     after: u32,
     labels: Labels,
 }
 
-/// One shard of the held polls.
+/// One shard of the open polls.
 #[derive(Debug)]
 pub(super) struct Slots {
     slots: Slab<PollSlot>,
-    /// First poll of each tick in use.
+    /// The list head for each tick in use.
     ticks: BTreeMap<u32, u32>,
 }
 
 impl Slots {
-    /// An empty shard whose ids stay below `limit`.
+    /// Creates an empty shard whose IDs stay below `limit`.
     pub(super) const fn new(limit: u32) -> Self {
         Self { slots: Slab::new(limit), ticks: BTreeMap::new() }
     }
 
-    /// A new poll of a client with these labels, waiting without a deadline.
+    /// Allocates a slot for a poll that has no deadline yet.
     pub(super) fn open(&mut self, labels: Labels) -> Option<u32> {
         self.slots.insert(PollSlot {
             waker: None,
@@ -62,7 +62,7 @@ impl Slots {
         })
     }
 
-    /// The labels of a poll's client.
+    /// Returns the labels of a poll's client.
     pub(super) fn labels(&self, id: u32) -> Option<&Labels> {
         self.slots.get(id).map(|slot| &slot.labels)
     }
@@ -98,7 +98,8 @@ impl Slots {
         }
     }
 
-    /// Ends a poll that still waits; true when it did. Its waker is for after the lock.
+    /// Completes a poll if it is still waiting, and returns whether it was. The caller must wake
+    /// `wakers` after unlocking.
     pub(super) fn end(&mut self, id: u32, outcome: Ending, wakers: &mut Vec<Waker>) -> bool {
         let Some(slot) = self.slots.get_mut(id) else { return false };
         if !matches!(slot.outcome, Ending::Waiting) {
@@ -112,7 +113,8 @@ impl Slots {
         true
     }
 
-    /// The end of a poll, or a note of whom to wake. The second value is for after the lock.
+    /// Returns the poll's result, or stores the waker. The caller must drop the replaced waker
+    /// after unlocking.
     pub(super) fn poll(
         &mut self,
         id: u32,
@@ -120,7 +122,7 @@ impl Slots {
     ) -> (Option<Ending>, Option<Waker>) {
         let Some(slot) = self.slots.get_mut(id) else { return (Some(Ending::Closed), None) };
         if !matches!(slot.outcome, Ending::Waiting) {
-            // A poll is used up by its end: what it finds on a second look does not matter.
+            // The result consumes the poll, so the placeholder left here is never used.
             return (Some(std::mem::replace(&mut slot.outcome, Ending::Closed)), None);
         }
         if slot.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
@@ -129,19 +131,19 @@ impl Slots {
         (None, slot.waker.replace(context.waker().clone()))
     }
 
-    /// Forgets a poll. What is returned is to be dropped after the lock.
+    /// Removes a poll. The caller must drop the returned slot after unlocking.
     pub(super) fn remove(&mut self, id: u32) -> Option<PollSlot> {
         let slot = self.slots.remove(id)?;
         self.disarm(slot.tick, slot.before, slot.after);
         Some(slot)
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(super) fn first_tick(&self) -> Option<u32> {
         self.ticks.first_key_value().map(|(tick, _)| *tick)
     }
 
-    /// Ends up to `limit` polls whose tick is `now` or earlier; true when there may be more.
+    /// Expires up to `limit` polls whose tick is `now` or earlier. Returns true if more may be due.
     pub(super) fn expire(&mut self, now: u32, limit: usize, wakers: &mut Vec<Waker>) -> bool {
         for _ in 0..limit {
             let Some((&tick, &id)) = self.ticks.first_key_value() else { return false };
@@ -155,7 +157,7 @@ impl Slots {
         true
     }
 
-    /// Ends all polls that wait.
+    /// Completes all waiting polls as closed.
     pub(super) fn close(&mut self, wakers: &mut Vec<Waker>) {
         let ids: Vec<u32> = self.slots.iter().map(|(id, _)| id).collect();
         for id in ids {
@@ -163,7 +165,7 @@ impl Slots {
         }
     }
 
-    /// Polls here, and how many of them have a deadline.
+    /// Returns the number of polls, and how many of them have a deadline.
     #[cfg(test)]
     pub(super) fn count(&self) -> (usize, usize) {
         let mut armed = 0;

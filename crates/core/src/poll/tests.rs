@@ -1,7 +1,7 @@
-//! Long polls: what ends one, what it frees, and that no change between registering and comparing
-//! is missed. The index itself is tested in `watch/tests.rs`.
+//! Tests of long polls: completion, cleanup, and the race between registering and comparing. The
+//! index itself is tested in `watch/tests.rs`.
 //!
-//! Where a test starts paused, `sleep` moves the test's clock, in order, and takes no time.
+//! In tests that start paused, `sleep` only advances the simulated clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -34,7 +34,7 @@ fn claims(number: usize, claim: u64) -> Vec<PolledKey> {
     vec![polled(number, ClientMd5::Digest(md5(claim)))]
 }
 
-/// A service, its queue, and a store of some keys that are all at version 0.
+/// A poll service, its notification queue, and a fake store whose keys start at version 0.
 struct Node {
     polls: Arc<PollService>,
     queue: Arc<AnnounceQueue>,
@@ -70,7 +70,7 @@ impl Node {
         self.queue.queue(&key(number), Instant::now());
     }
 
-    /// Announcer and sweeper, on tasks that end with the set.
+    /// Spawns the dispatcher and the deadline task. Both stop when `tasks` is dropped.
     fn drive(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         let node = Arc::clone(self);
         tasks.spawn(async move {
@@ -103,7 +103,7 @@ async fn a_change_ends_the_wait_with_key_and_tag() {
         polled(0, ClientMd5::Digest(md5(0))),
         PolledKey { tag: 3, ..polled(1, ClientMd5::Digest(md5(0))) },
     ];
-    let poll = node.polls.open(keys, Labels::default()).expect("room");
+    let poll = node.polls.open(keys, Labels::default()).expect("has capacity");
     assert_eq!(poll.changed(|key| node.lookup(key)), Vec::<usize>::new());
     assert_eq!(poll.changed(|_| None), [0, 1]);
     let published = Instant::now();
@@ -124,7 +124,7 @@ async fn a_change_before_the_wait_is_not_lost() {
     let node = Node::new(1);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("room");
+    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
     node.publish(0, 1);
     while node.queue.woken() == 0 {
         tokio::task::yield_now().await;
@@ -140,7 +140,8 @@ async fn deadlines_are_never_early_and_at_most_a_tick_late() {
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     let mut waits = JoinSet::new();
-    // Not in order, so that later polls have earlier deadlines; 0 keys are held as well.
+    // Shuffle the timeouts so that later polls can have earlier deadlines. Include polls without
+    // keys.
     for number in 0_u64..500 {
         let asked = Duration::from_millis((number * 7_919) % 40_000);
         let node = Arc::clone(&node);
@@ -148,8 +149,12 @@ async fn deadlines_are_never_early_and_at_most_a_tick_late() {
             sleep(Duration::from_millis(number * 13)).await;
             let keys = if number % 2 == 0 { claims(0, 0) } else { Vec::new() };
             let start = Instant::now();
-            let end =
-                node.polls.open(keys, Labels::default()).expect("room").wait(start + asked).await;
+            let end = node
+                .polls
+                .open(keys, Labels::default())
+                .expect("has capacity")
+                .wait(start + asked)
+                .await;
             assert!(matches!(end, PollEnd::TimedOut), "{end:?}");
             let took = start.elapsed();
             assert!(took >= asked && took <= asked + TICK + Duration::from_millis(2), "{took:?}");
@@ -164,13 +169,13 @@ async fn same_content_and_other_keys_wake_nobody() {
     let node = Node::new(2);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("room");
+    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
     let noise = async {
         for _ in 0..50 {
             sleep(Duration::from_millis(150)).await;
             node.publish(0, 0);
             node.publish(1, 5);
-            // There and back before the announcer runs.
+            // Change the key and revert it before the dispatcher runs.
             node.publish(0, 1);
             node.publish(0, 0);
         }
@@ -186,7 +191,7 @@ async fn dropping_frees_all_at_any_moment() {
     for keys in [0, 1, 2, 20] {
         let open = || {
             let keys = (0..keys).map(|number| polled(number, ClientMd5::Other)).collect();
-            node.polls.open(keys, Labels::default()).expect("room")
+            node.polls.open(keys, Labels::default()).expect("has capacity")
         };
         drop(open());
         drop(open().wait(Instant::now() + seconds(5)));
@@ -205,7 +210,7 @@ async fn dropping_frees_all_at_any_moment() {
         }
         let armed: usize = node.polls.shards.iter().map(|slots| slots.lock().count().1).sum();
         assert_eq!(armed, 40);
-        // From the middle first.
+        // Drop from the middle of the list first.
         while !waits.is_empty() {
             drop(waits.swap_remove(waits.len() / 2));
         }
@@ -219,7 +224,8 @@ async fn timers_of_answered_polls_are_gone() {
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     for version in 1..2_000 {
-        let poll = node.polls.open(claims(0, version - 1), Labels::default()).expect("room");
+        let poll =
+            node.polls.open(claims(0, version - 1), Labels::default()).expect("has capacity");
         let wait = poll.wait(Instant::now() + seconds(60 + version % 30));
         node.publish(0, version);
         assert!(matches!(wait.await, PollEnd::Changed { .. }));
@@ -236,10 +242,11 @@ async fn closing_ends_every_poll_and_the_driving_futures() {
     node.drive(&mut tasks);
     let mut waits = JoinSet::new();
     for number in 0..1_000 {
-        let poll = node.polls.open(claims(number % 10, 0), Labels::default()).expect("room");
+        let poll =
+            node.polls.open(claims(number % 10, 0), Labels::default()).expect("has capacity");
         waits.spawn(poll.wait(Instant::now() + seconds(30)));
     }
-    let not_waiting_yet = node.polls.open(claims(0, 0), Labels::default()).expect("room");
+    let not_waiting_yet = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
     tokio::task::yield_now().await;
     node.polls.close();
     node.queue.close();
@@ -252,7 +259,7 @@ async fn closing_ends_every_poll_and_the_driving_futures() {
     node.assert_empty();
 }
 
-/// Counts how often it was woken.
+/// A waker that counts its wakeups.
 #[derive(Default)]
 struct Alarm(AtomicUsize);
 
@@ -272,7 +279,7 @@ fn the_first_end_counts_and_wakes_who_looked_last() {
     for later in ends {
         for (first, second) in [(changed(), later()), (later(), changed())] {
             let mut slots = Slots::new(10);
-            let id = slots.open(Labels::default()).expect("room");
+            let id = slots.open(Labels::default()).expect("has capacity");
             slots.arm(id, 7);
             let (moved_from, waiting) = (Arc::new(Alarm::default()), Arc::new(Alarm::default()));
             for alarm in [&moved_from, &waiting] {
@@ -300,15 +307,15 @@ fn capacity_is_refused_and_comes_back() {
         let keys = (0..count).map(|number| polled(number, ClientMd5::Empty)).collect();
         node.polls.open(keys, Labels::default())
     };
-    let first = open(4).expect("room");
-    let second = open(6).expect("room");
+    let first = open(4).expect("has capacity");
+    let second = open(6).expect("has capacity");
     assert_eq!(open(1).err(), Some(PollRefused::Keys { limit: 10 }));
-    let third = open(0).expect("room");
+    let third = open(0).expect("has capacity");
     assert_eq!(open(0).err(), Some(PollRefused::Polls { limit: 3 }));
     assert_eq!((node.polls.held(), node.index.listeners()), (3, 10));
     drop((first, third));
     assert_eq!(open(5).err(), Some(PollRefused::Keys { limit: 10 }));
-    drop(open(4).expect("room"));
+    drop(open(4).expect("has capacity"));
     drop(second);
     node.assert_empty();
 }
@@ -319,7 +326,7 @@ async fn all_waiters_of_one_key_are_woken_once_and_share_the_answer() {
     let mut waits = JoinSet::new();
     let made = Arc::new(AtomicUsize::new(0));
     for _ in 0..10_000 {
-        let poll = node.polls.open(claims(0, 0), Labels::default()).expect("room");
+        let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
         let made = Arc::clone(&made);
         waits.spawn(async move {
             let end = poll.wait(Instant::now() + seconds(30)).await;
@@ -331,7 +338,7 @@ async fn all_waiters_of_one_key_are_woken_once_and_share_the_answer() {
             assert_eq!(body, "body");
         });
     }
-    let bystander = node.polls.open(claims(0, 1), Labels::default()).expect("room");
+    let bystander = node.polls.open(claims(0, 1), Labels::default()).expect("has capacity");
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
     node.publish(0, 1);
@@ -348,7 +355,7 @@ async fn a_change_right_after_the_comparison_ends_the_wait() {
     let node = Node::new(1);
     let mut tasks = JoinSet::new();
     node.drive(&mut tasks);
-    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("room");
+    let poll = node.polls.open(claims(0, 0), Labels::default()).expect("has capacity");
     let changed = poll.changed(|key| {
         let seen = node.lookup(key);
         node.publish(0, 1);
@@ -359,9 +366,9 @@ async fn a_change_right_after_the_comparison_ends_the_wait() {
     assert!(matches!(end, PollEnd::Changed { .. }), "{end:?}");
 }
 
-/// Pollers follow a key through its versions. Each version is published as soon as all pollers of
-/// the key set out with the one before, so it races with their registering and comparing; a poll
-/// that misses it waits in vain.
+/// Pollers follow a key through its versions. Each version is published as soon as all pollers have
+/// started with the previous one, so it races with their registration and comparison. A poll that
+/// misses the change times out.
 #[test]
 fn no_change_falls_between_register_and_compare() {
     const LAST: u64 = 700;
@@ -381,11 +388,13 @@ fn no_change_falls_between_register_and_compare() {
                 let mut answers = 0_u64;
                 for claim in 0..LAST {
                     set_out[mine].fetch_add(1, Ordering::SeqCst);
-                    let poll =
-                        node.polls.open(claims(mine, claim), Labels::default()).expect("room");
+                    let poll = node
+                        .polls
+                        .open(claims(mine, claim), Labels::default())
+                        .expect("has capacity");
                     let changed = poll.changed(|key| {
                         let seen = node.lookup(key);
-                        // Let the publisher in between looking and waiting.
+                        // Give the publisher a chance to run between the comparison and the wait.
                         std::thread::yield_now();
                         seen
                     });
@@ -432,11 +441,11 @@ fn no_change_falls_between_register_and_compare() {
         tasks.join_all().await;
         answers
     });
-    assert!(answers > 0, "nobody ever waited");
+    assert!(answers > 0, "no poll reached the wait");
     node.assert_empty();
 }
 
-/// Short deadlines, changes and disconnects at the same time from several threads.
+/// Races short deadlines, changes and disconnects on several threads.
 #[test]
 fn racing_ends_answer_once_and_leave_nothing() {
     let runtime =
@@ -450,23 +459,24 @@ fn racing_ends_answer_once_and_leave_nothing() {
             let node = Arc::clone(&node);
             polls.spawn(async move {
                 let keys = (0..3).flat_map(|key| claims(key, node.version(key))).collect();
-                let poll = node.polls.open(keys, Labels::default()).expect("room");
+                let poll = node.polls.open(keys, Labels::default()).expect("has capacity");
                 let wait = poll.wait(Instant::now() + Duration::from_millis(number % 200));
                 let patience = Duration::from_millis(number % 230);
                 match tokio::time::timeout(patience, wait).await {
                     Ok(PollEnd::Changed { .. }) => 1_u64,
                     Ok(PollEnd::TimedOut) | Err(_) => 0,
-                    Ok(PollEnd::Closed) => panic!("nobody closed"),
+                    Ok(PollEnd::Closed) => panic!("the service was not closed"),
                 }
             });
         }
         for version in 1..=60 {
             node.publish(usize::try_from(version).expect("small") % 3, version);
-            // Over the time in which the deadlines fall: the real clock races with real threads.
+            // Spread the changes over the range of the deadlines. This test uses the real clock.
             sleep(Duration::from_millis(4)).await;
         }
         let changed: u64 = polls.join_all().await.into_iter().sum();
-        // Some were woken and gave up before they looked; none looked without being woken.
+        // A woken poll may be canceled before it reads the result, but no poll sees a change
+        // without a wakeup.
         assert!(changed > 0 && changed <= node.queue.woken(), "{changed}");
         node.polls.close();
         node.queue.close();

@@ -1,10 +1,9 @@
-//! sled as a copy of the datum store that can be rebuilt: written behind apply by one thread,
-//! read once at the start.
+//! The on-disk store: a rebuildable copy of the state in sled. One thread writes it asynchronously
+//! after apply, and it is read only at startup.
 //!
-//! The truth is the last snapshot and the log; nothing here is waited for by a write, unless the
-//! thread falls behind by more than its queue holds: never for a rebuild. A directory that does not open, or does not
-//! hold what its header counted, is set aside and written anew. A full disk suspends the copy and
-//! nothing else.
+//! The source of truth is the latest snapshot plus the Raft log. Apply waits for this store only
+//! when its queue is full, and never for a rebuild. A directory that fails to open or does not
+//! match its header is moved aside and rebuilt. A full disk suspends only this store.
 
 pub(super) mod folder;
 pub(super) mod past;
@@ -36,24 +35,24 @@ use super::{RowChange, State, Store};
 use crate::files;
 use crate::wire::RecordError;
 
-/// Sizes and times of the copy.
+/// Tuning options of the on-disk store.
 #[derive(Debug, Clone)]
 pub struct DiskOptions {
-    /// sled's cache. Reads come from memory, so it only helps writing: what is not in it is read
-    /// back before a row is put beside it.
+    /// Size of sled's cache. Reads are served from memory, so the cache helps only writes: sled
+    /// must read an uncached page before it inserts a row.
     pub cache_bytes: u64,
-    /// Batches that may wait.
+    /// Maximum number of queued batches.
     pub queue_batches: usize,
-    /// Bytes of rows that may wait.
+    /// Maximum size of the queued rows, in bytes.
     pub queue_bytes: u64,
-    /// How long the thread waits for more to write together.
+    /// Time that the writer waits for more batches to merge.
     pub linger: Duration,
-    /// Bytes that are written without waiting for more.
+    /// Pending bytes that trigger a write without further waiting.
     pub merge_bytes: u64,
-    /// Keys that are written without waiting for more: sled keeps a copy of the node around each
-    /// until the end of the batch.
+    /// Pending keys that trigger a write without further waiting. sled holds a copy of each key's
+    /// tree node until the batch ends.
     pub merge_keys: usize,
-    /// Size of a history file: it is cleaned and deleted as a whole.
+    /// Size at which a history file is rotated. Files are compacted and deleted whole.
     pub history_file_bytes: u64,
 }
 
@@ -71,55 +70,55 @@ impl Default for DiskOptions {
     }
 }
 
-/// What a directory holds.
+/// The result of loading the on-disk store.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "there is one, at the start")]
+#[expect(clippy::large_enum_variant, reason = "created once, at startup")]
 pub enum Loaded {
-    /// A state that was once applied: its header says up to where.
+    /// A valid state. Its header gives the last applied log position.
     Good(State),
-    /// There is no such directory.
+    /// The directory is missing or empty.
     Empty,
-    /// Damaged or not ours to read: to be set aside and rebuilt.
+    /// The directory is corrupt or unsupported, and must be moved aside and rebuilt.
     Unusable {
-        /// For the operator.
+        /// The reason, for the log.
         why: String,
-        /// Room or files to open were missing: nothing is known to be wrong with it.
+        /// Whether disk space or file descriptors were exhausted. The directory may then be intact.
         is_lack: bool,
     },
 }
 
-/// What one group of applied entries changed.
+/// The changes made by one group of applied entries.
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// In the order of applying.
+    /// The changes, in apply order.
     pub changes: Vec<RowChange>,
-    /// [`State::header_record`] after the last of them.
+    /// The [`State::header_record`] after the last change.
     pub header: Bytes,
 }
 
-/// Submitted and not yet written. Bytes are estimated.
+/// The backlog of submitted batches that are not yet written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Lag {
-    /// Batches.
+    /// The number of batches.
     pub batches: u64,
-    /// Changes in them.
+    /// The number of row changes.
     pub entries: u64,
-    /// Their size.
+    /// The estimated size in bytes.
     pub bytes: u64,
 }
 
-/// Why the copy cannot answer.
+/// The reason that the on-disk store is unavailable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// It is suspended after a fault: [`Disk::rebuild`] it.
+    /// The store is suspended after an error. [`Disk::rebuild`] resumes it.
     #[error("the on-disk store is suspended")]
     Suspended,
-    /// It was closed.
+    /// The store was closed.
     #[error("the on-disk store is closed")]
     Closed,
 }
 
-/// What goes wrong below the surface.
+/// An internal error of the on-disk store.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Fault {
     #[error("sled: {0}")]
@@ -150,7 +149,7 @@ impl Fault {
     }
 }
 
-/// The open copy and its thread.
+/// A handle to the on-disk store and its writer thread.
 pub struct Disk {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -158,39 +157,40 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes a folder that is the store's own, and gives the directory below it that the other functions
-    /// take. The folder may be the root of a file system or a link to another disk. Blocks.
+    /// Creates the store's parent directory and returns the subdirectory that the other functions
+    /// take. The parent may be a mount point or a symlink to another disk. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// Returns any I/O error.
     pub fn settle(folder: &Path) -> io::Result<PathBuf> {
         folder::settle(folder)
     }
 
-    /// Gives a store up that is not this node's: its folder may be a disk that had another's. Blocks.
+    /// Records `owner` as the store's owner, and discards the store if it belonged to another node.
+    /// This can happen when a disk is reused. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// Returns any I/O error.
     pub fn claim(dir: &Path, owner: &str) -> io::Result<()> {
         folder::claim(dir, owner)
     }
 
-    /// As [`Disk::settle`], changing nothing.
+    /// Returns the store's directory within `folder`, without changing anything on disk.
     #[must_use]
     pub fn place(folder: &Path) -> PathBuf {
         folder::place(folder)
     }
 
-    /// Moves a folder away with what is in it. Where that cannot be, for it is another disk's, what is in it
-    /// is discarded: it is a copy. Blocks.
+    /// Moves `folder` to `target`. If it is a symlink or a mount point, discards its contents
+    /// instead, since they can be rebuilt. Blocks.
     ///
     /// # Errors
-    /// The file system's.
+    /// Returns any I/O error.
     pub fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
         folder::move_away(folder, target)
     }
 
-    /// Reads the directory into memory and closes it again. Blocks.
+    /// Loads the directory into memory and closes it. Blocks.
     #[must_use]
     pub fn load(dir: &Path, options: &DiskOptions) -> Loaded {
         let loaded = tree::guarded(|| {
@@ -212,20 +212,22 @@ impl Disk {
         }
     }
 
-    /// Moves an unusable directory to `<dir>.bad.<n>`, where the newest two are kept.
+    /// Moves an unusable directory to `<dir>.bad.<n>`. The newest two such copies are kept.
     ///
     /// # Errors
-    /// The file system's.
+    /// Returns any I/O error.
     pub fn set_aside(dir: &Path) -> io::Result<PathBuf> {
         folder::set_aside(dir)
     }
 
-    /// Starts the thread, which opens or creates the directory. If it cannot, the copy is
-    /// suspended from the start. `loaded` is what [`Disk::load`] returned; where that was nothing, and
-    /// the caller does not begin with nothing, a [`Disk::rebuild`] must follow before the first batch.
+    /// Starts the writer thread, which opens or creates the directory. If that fails, the store
+    /// starts suspended.
+    ///
+    /// `loaded` is the state from [`Disk::load`]. If nothing was loaded but the caller's state is
+    /// not empty, call [`Disk::rebuild`] before submitting the first batch.
     ///
     /// # Errors
-    /// When no thread can be started.
+    /// Returns an error if the thread cannot be spawned.
     pub fn open(dir: &Path, options: &DiskOptions, loaded: &State) -> io::Result<Self> {
         let shared = Arc::new(Shared::new(options.clone()));
         let writer = DiskWriter::new(dir.to_path_buf(), options.clone(), Arc::clone(&shared));
@@ -236,7 +238,7 @@ impl Disk {
         Ok(Self { shared, thread: Mutex::new(Some(thread)), is_absent: false })
     }
 
-    /// No copy at all: what is handed over is dropped.
+    /// Creates a disabled store that drops every batch.
     #[must_use]
     pub fn absent() -> Self {
         let shared = Arc::new(Shared::new(DiskOptions::default()));
@@ -244,9 +246,11 @@ impl Disk {
         Self { shared, thread: Mutex::new(None), is_absent: true }
     }
 
-    /// Hands over what was applied. Waits while the queue is full. Batches are written in the
-    /// order of submitting: one task submits. Must be awaited to its end, else the batch is lost
-    /// and the copy counts as damaged at the next start. After closing, batches are dropped.
+    /// Queues a batch, waiting while the queue is full. Batches are written in submission order, so
+    /// only one task may submit. After closing, batches are dropped.
+    ///
+    /// Not cancel-safe: dropping the future loses the batch, and the store is reported as corrupt
+    /// at the next start.
     pub async fn submit(&self, batch: Batch) {
         let bytes = batch.changes.iter().map(change_bytes).sum::<u64>();
         let lag = Lag {
@@ -259,11 +263,11 @@ impl Disk {
         }
     }
 
-    /// Makes everything submitted before it durable and returns the log index up to which the
-    /// directory then holds everything; `None` when nothing was ever submitted.
+    /// Makes all previously submitted batches durable. Returns the last durable log index, or
+    /// `None` if nothing was ever submitted.
     ///
     /// # Errors
-    /// [`DiskError`] when nothing is known to be durable.
+    /// Returns [`DiskError`] if the store is suspended or closed.
     pub async fn sync(&self) -> Result<Option<u64>, DiskError> {
         let ticket = self.shared.queue.place(Lag::default()).await.ok_or(DiskError::Closed)?;
         let (reply, answer) = oneshot::channel();
@@ -271,42 +275,43 @@ impl Disk {
         answer.await.unwrap_or(Err(DiskError::Closed))
     }
 
-    /// Replaces all that the directory holds by what the store does: after a snapshot was installed,
-    /// after an unusable directory was set aside, and to end a suspension. Returns when it is queued;
-    /// [`Disk::sync`] tells when it is done, and how it ended. Meanwhile [`Disk::submit`] waits for
-    /// nothing, for the store has what it is given. A rebuild that [`Disk::close`] finds under way is
-    /// given up.
+    /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after
+    /// moving an unusable directory aside, and to resume from a suspension.
+    ///
+    /// [`Disk::sync`] waits for the result. During the rebuild, [`Disk::submit`] does not block,
+    /// because the changes are read from `store`. [`Disk::close`] aborts the rebuild.
     pub async fn rebuild(&self, store: &Arc<Store>) {
         if let Some(ticket) = self.shared.queue.place(Lag::default()).await {
             self.shared.queue.push(Message::Rebuild(Arc::clone(store), ticket));
         }
     }
 
-    /// Tells how many members the cluster has, and this node's place among them, from 0: they clean
-    /// their copies one after the other.
+    /// Sets this node's zero-based position among the cluster's members, so that members take turns
+    /// compacting their history files.
     pub fn take_turns(&self, place: u64, members: u64) {
         self.shared.set_turn(place, members);
     }
 
-    /// Whether sled failed and is not used. The owner rebuilds it, now and then, until it holds.
+    /// Returns whether the store is suspended after an error. The caller should retry a rebuild
+    /// periodically.
     #[must_use]
     pub fn is_suspended(&self) -> bool {
         self.shared.is_suspended()
     }
 
-    /// Submitted and not yet written.
+    /// Returns the backlog of unwritten batches.
     #[must_use]
     pub fn lag(&self) -> Lag {
         self.shared.queue.lag()
     }
 
-    /// Log index of the last batch that was written: not necessarily durable.
+    /// Returns the log index of the last written batch, which may not be durable yet.
     #[must_use]
     pub fn written(&self) -> Option<u64> {
         self.shared.written()
     }
 
-    /// Writes and syncs all that was submitted, closes sled and ends the thread.
+    /// Writes and syncs all submitted batches, closes sled and stops the thread.
     pub async fn close(&self) {
         if self.is_absent {
             return;
@@ -314,7 +319,7 @@ impl Disk {
         let (reply, answer) = oneshot::channel();
         self.shared.queue.push(Message::Close(reply));
         self.shared.queue.close();
-        // An error means that the thread has ended already.
+        // An error means that the thread has already exited.
         drop(answer.await);
         self.join();
     }
@@ -330,7 +335,7 @@ impl Disk {
 }
 
 impl Drop for Disk {
-    /// As [`Disk::close`], but blocking.
+    /// Closes the store like [`Disk::close`], but blocks.
     fn drop(&mut self) {
         self.shared.queue.close();
         self.join();
@@ -346,17 +351,18 @@ impl std::fmt::Debug for Disk {
     }
 }
 
-/// What a change weighs in the queue, in memory.
+/// Estimates the memory that a queued change uses, in bytes.
 fn change_bytes(change: &RowChange) -> u64 {
-    /// Key, maps and allocations around a row.
+    /// Per-row overhead of keys, maps and allocations.
     const OVERHEAD: usize = 128;
-    /// One kept reply in an origin's map.
+    /// Size of one cached reply in an origin's map.
     const REPLY: usize = 48;
     let bytes = match change {
         RowChange::Config(key, datum) => {
             key.as_str().len() + datum.as_ref().map_or(0, |datum| datum.content_bytes())
         }
-        // Each change holds a copy of the origin's map: apply goes on with another one.
+        // Each change holds its own copy of the origin's map, because apply copies the map on
+        // write.
         RowChange::Origin(_, kept) => kept.as_ref().map_or(0, |kept| kept.len() * REPLY),
         RowChange::Gray(key, _, kept) => {
             key.as_str().len() + kept.as_ref().map_or(0, |kept| kept.content.len())

@@ -1,5 +1,5 @@
-//! The snapshot file: one state as rows, in checksummed blocks, refused as a whole when any byte
-//! of it is wrong.
+//! The snapshot file format: one state as rows in checksummed blocks. A file is rejected entirely
+//! if any byte is corrupt.
 //!
 //! ```text
 //! magic "QRTSNAP1" | version u32
@@ -10,9 +10,9 @@
 //! block: length u32 | crc32c u32 | flags u8 | data
 //! ```
 //!
-//! Numbers are little-endian. A block's checksum covers its length, its flags and its data; the
-//! data is at most 1 MiB before compression. The md5 runs along over the file and includes the 0
-//! that ends the blocks. Transport, naming and choosing of files are the raft crate's.
+//! Numbers are little-endian. A block's checksum covers its length, flags and data. The data is at
+//! most 1 MiB before compression. The MD5 covers the file up to and including the 0 that ends the
+//! blocks. The raft crate names, selects and transfers snapshot files.
 
 mod block;
 mod read;
@@ -32,27 +32,27 @@ pub use write::{finish_rename, write};
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
 const END_MAGIC: [u8; 8] = *b"QRTSNEND";
-/// Version that this release writes; it reads this one and all before it.
+/// The format version that this release writes. It also reads all earlier versions.
 const VERSION: u32 = 1;
-/// Rows in a block, in bytes before compression.
+/// Size of a block of rows before compression.
 const BLOCK_BYTES: usize = 1024 * 1024;
-/// Longest row. The longest content has 30 MiB (10 Mi UTF-16 units of three bytes each).
+/// Maximum row size. The largest content is 30 MiB (10 Mi UTF-16 units of three bytes each).
 const MAX_ROW_BYTES: usize = 64 * 1024 * 1024;
 
-/// What a snapshot says of itself before its rows.
+/// The header of a snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DumpHead {
-    /// The cluster that it belongs to.
+    /// The ID of the cluster that wrote the snapshot.
     pub cluster_id: u64,
-    /// Log position of the last entry that it includes: term and index.
+    /// The term and index of the last included log entry.
     pub applied: Option<(u64, u64)>,
-    /// Revision of that entry.
+    /// The revision of the last included log entry.
     pub revision: Revision,
-    /// The members, in the raft crate's encoding.
+    /// The cluster membership, in the raft crate's encoding.
     pub membership: Bytes,
-    /// Number of configurations.
+    /// The number of configs.
     pub config_count: u64,
-    /// The cluster's, then; 0: never raised.
+    /// The cluster's feature level, or 0 if it was never raised.
     pub feature_level: u32,
     store_header: Bytes,
 }
@@ -73,56 +73,56 @@ impl DumpHead {
     }
 }
 
-/// A whole snapshot, written or verified.
+/// A summary of a written or verified snapshot file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DumpInfo {
-    /// What it covers.
+    /// The file's header.
     pub head: DumpHead,
-    /// Number of rows of all kinds.
+    /// The number of rows of all types.
     pub rows: u64,
-    /// Size of the file.
+    /// The file size in bytes.
     pub bytes: u64,
-    /// md5 of all of the file but its trailer: names this very file.
+    /// The MD5 of the file without its trailer, which identifies the file.
     pub hash: [u8; 16],
 }
 
-/// Why a snapshot file cannot be written or read.
+/// An error while writing or reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// The file system refused.
+    /// An I/O operation failed.
     #[error("cannot {op} {}", path.display())]
     Io {
-        /// The file.
+        /// The snapshot file.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         op: &'static str,
-        /// Its answer.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Not what was written.
+    /// The file is corrupt.
     #[error("{} is corrupt near byte {offset}: {what}", path.display())]
     Corrupt {
-        /// The file.
+        /// The snapshot file.
         path: PathBuf,
-        /// Position of the block or field.
+        /// The offset of the corrupt block or field.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the corruption.
         what: &'static str,
     },
-    /// Written by a newer release.
+    /// The file has a newer format version.
     #[error(
         "snapshot format version {version} is newer than this release supports (up to \
          {VERSION}): run a newer release"
     )]
     NewerFormat {
-        /// Its version.
+        /// The file's format version.
         version: u32,
     },
-    /// A row of a kind that this release does not know.
+    /// The file contains a row type that this release does not know.
     #[error("{} contains a row written by a newer release: run that release", path.display())]
     NewerRow {
-        /// The file.
+        /// The snapshot file.
         path: PathBuf,
     },
 }

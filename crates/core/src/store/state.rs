@@ -1,5 +1,5 @@
-//! The replicated state itself: maps, header and hash; rows out, rows in. What commands do to it is
-//! in `execute`, the history of it in `past`, what changed between two of it in `difference`.
+//! The replicated state: its maps, header, hash and row encoding. Submodules apply commands, index
+//! the history, diff two states, and rebuild a state from rows.
 
 mod build;
 mod difference;
@@ -27,51 +27,52 @@ use crate::store::{Stub, Unreadable};
 use crate::time::{self, LogTime, Revision, Stamp, SteadyTime};
 use crate::wire::{self, exact};
 
-/// From here on a cluster with configurations is at work.
+/// From this revision on, a cluster that has configs is considered to be in use.
 const BEGINNING_ENDS: Revision = Revision(100);
 
-/// What the state says of itself.
+/// The metadata of the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Header {
-    /// Log position of the last applied entry: term and index.
+    /// The term and index of the last applied log entry.
     pub applied: Option<(u64, u64)>,
-    /// Revision of the last applied entry.
+    /// The revision of the last applied entry.
     pub revision: Revision,
-    /// The date of the last entry, as [`LogTime`] goes on.
+    /// The wall-clock time of the last entry. Small backward steps are ignored.
     pub time: LogTime,
-    /// The steady time of the last entry.
+    /// The monotonic cluster time of the last entry.
     pub steady: SteadyTime,
-    /// The members, in the raft crate's encoding.
+    /// The cluster membership, in the raft crate's encoding.
     pub membership: Bytes,
-    /// What the cluster has decided about itself.
+    /// The feature level and the retired node IDs.
     pub cluster: ClusterFacts,
 }
 
-/// One thing that the disk must be told.
+/// A change to write to the on-disk store.
 #[derive(Debug, Clone)]
 pub enum RowChange {
-    /// A configuration was written, or removed when `None`.
+    /// A config was written, or removed if `None`.
     Config(GroupKey, Option<ConfigDatum>),
-    /// An origin's replies.
+    /// An origin's cached replies changed, or were evicted if `None`.
     Origin(u64, Option<Arc<Origin>>),
-    /// A gray release of this name was written, or ended when `None`.
+    /// The named gray release was written, or removed if `None`.
     Gray(GroupKey, Box<str>, Option<Arc<Gray>>),
-    /// A history record of this id was added, or removed when `None`.
+    /// The history entry with this ID was added, or removed if `None`.
     History(u64, Option<Arc<Stub>>),
-    /// A namespace was written, or removed when `None`.
+    /// A namespace was written, or removed if `None`.
     Namespace(NamespaceId, Option<Arc<Namespace>>),
-    /// A cell was written, or removed when `None`.
+    /// A KV entry was written, or removed if `None`.
     Cell(CellKey, Option<Arc<Cell>>),
 }
 
-/// What applying one proposal did.
+/// The result of applying one proposal.
 #[derive(Debug, Clone, Default)]
 pub struct Applied {
-    /// The answer for the proposer.
+    /// The reply to the proposer.
     pub reply: Reply,
-    /// For listeners: the keys of which somebody now sees another content.
+    /// The configs whose content changed for at least one client.
     pub events: Vec<ChangeEvent>,
-    /// For the disk. Kept replies are not among them: [`super::Apply::origin_changes`].
+    /// The changes for the on-disk store, except cached replies. See
+    /// [`super::Apply::origin_changes`].
     pub changes: Vec<RowChange>,
 }
 
@@ -85,13 +86,13 @@ pub struct State {
     cells: OrdMap<CellKey, Arc<Cell>>,
     past: Past,
     header: Header,
-    /// Sum of the digests of all configurations, so that it costs O(1) a change.
+    /// The sum of all config digests, which is updated in O(1) per change.
     config_hash: u128,
-    /// The same of gray releases, history, namespaces and cells, and their number.
+    /// The count and digest sum of gray releases, history entries, namespaces and KV entries.
     extra: Sum,
 }
 
-/// All cells of a moment, to find out whether there was a change since.
+/// A snapshot of the KV store, used to detect later changes.
 #[derive(Debug, Clone, Default)]
 pub struct CellsSeen(OrdMap<CellKey, Arc<Cell>>);
 
@@ -115,38 +116,40 @@ impl Sum {
 }
 
 impl State {
-    /// What the state says of itself.
+    /// Returns the state's metadata.
     #[must_use]
     pub const fn header(&self) -> &Header {
         &self.header
     }
 
-    /// Whether the cluster has only begun, at this revision. One of release 0.1 has agreed on no feature
-    /// level either, but it was at work. Entries alone do not tell: a new cluster that waits for its last
-    /// member may have as many leaders.
+    /// Returns whether the cluster is still new at revision `at`.
+    ///
+    /// A missing feature level is not enough, because clusters of release 0.1 have none. A high
+    /// revision does not prove use either, because a new cluster can elect many leaders while it
+    /// waits for its last member.
     #[must_use]
     pub fn has_just_begun(&self, at: Revision) -> bool {
         self.header.cluster.feature_level == 0 && (at < BEGINNING_ENDS || self.configs.is_empty())
     }
 
-    /// One configuration.
+    /// Returns a config's formal version.
     #[must_use]
     pub fn config(&self, key: &GroupKey) -> Option<&ConfigDatum> {
         self.configs.get(key)
     }
 
-    /// All configurations, by namespace, group, data id.
+    /// Iterates over all configs, sorted by namespace, group and data ID.
     pub fn configs(&self) -> impl Iterator<Item = (&GroupKey, &ConfigDatum)> {
         self.configs.iter()
     }
 
-    /// Number of configurations.
+    /// Returns the number of configs.
     #[must_use]
     pub fn config_count(&self) -> usize {
         self.configs.len()
     }
 
-    /// The configurations of one namespace, by group, data id.
+    /// Iterates over the configs of one namespace, sorted by group and data ID.
     pub fn configs_in<'a>(
         &'a self,
         namespace: &NamespaceId,
@@ -157,8 +160,8 @@ impl State {
             .take_while(move |(key, _)| key.namespace() == name.as_str())
     }
 
-    /// The configurations behind one key and in front of another, of one namespace or of all: a list is gone
-    /// through in steps. The keys need not be there.
+    /// Iterates over the configs strictly between two keys, optionally within one namespace. Used
+    /// for pagination. The keys do not have to exist.
     pub fn configs_between<'a>(
         &'a self,
         (after, before): (Option<&GroupKey>, Option<&GroupKey>),
@@ -173,7 +176,7 @@ impl State {
         self.configs.range((bound(from), bound(to)))
     }
 
-    /// The configurations of one group in a namespace, by data id.
+    /// Iterates over the configs of one group in a namespace, sorted by data ID.
     pub fn configs_of<'a>(
         &'a self,
         namespace: &NamespaceId,
@@ -184,19 +187,19 @@ impl State {
         self.configs.range(first..).take_while(move |(key, _)| key.as_str().starts_with(&name))
     }
 
-    /// The gray releases of a configuration.
+    /// Returns the gray releases of a config.
     #[must_use]
     pub fn releases(&self, key: &GroupKey) -> Option<&Releases> {
-        // Most clusters have none at all.
+        // Most clusters have no gray releases.
         if self.grays.is_empty() { None } else { self.grays.get(key) }
     }
 
-    /// All configurations with gray releases.
+    /// Iterates over all config keys that have gray releases.
     pub fn all_releases(&self) -> impl Iterator<Item = (&GroupKey, &Releases)> {
         self.grays.iter()
     }
 
-    /// What everybody sees of a key.
+    /// Returns all published versions of a config.
     #[must_use]
     pub fn standing(&self, key: &GroupKey) -> Standing {
         Standing {
@@ -205,44 +208,47 @@ impl State {
         }
     }
 
-    /// A namespace that was made.
+    /// Returns an explicitly created namespace.
     #[must_use]
     pub fn namespace(&self, id: &NamespaceId) -> Option<&Arc<Namespace>> {
         self.namespaces.get(id)
     }
 
-    /// All that were made, by id. The public one is not among them.
+    /// Iterates over the explicitly created namespaces, sorted by ID. The public namespace is not
+    /// included.
     pub fn namespaces(&self) -> impl Iterator<Item = &Arc<Namespace>> {
         self.namespaces.values()
     }
 
-    /// Whether there is any cell but those of who may do what, and did: most clusters have none.
+    /// Returns whether any KV entry exists outside the auth and audit tables. Most clusters have
+    /// none.
     #[must_use]
     pub fn has_cells(&self) -> bool {
-        // They come last.
+        // The auth and audit tables sort last.
         let first = self.cells.keys().next();
         first.is_some_and(|key| !key.table.is_of_access() && key.table != Table::Audit)
     }
 
-    /// A cell that has not expired.
+    /// Returns a KV entry, unless it has expired.
     #[must_use]
     pub fn cell(&self, key: &CellKey) -> Option<&Arc<Cell>> {
         self.cells.get(key).filter(|cell| cell.is_alive(self.header.steady))
     }
 
-    /// Whether no cell was changed since these were seen. O(1).
+    /// Returns whether no KV entry has changed since the snapshot `other`. O(1).
     #[must_use]
     pub fn has_cells_of(&self, other: &CellsSeen) -> bool {
         self.cells.ptr_eq(&other.0)
     }
 
-    /// The cells as they are now. O(1).
+    /// Returns a snapshot of the KV store. O(1).
     #[must_use]
     pub fn cells(&self) -> CellsSeen {
         CellsSeen(self.cells.clone())
     }
 
-    /// The cells of a table whose names begin so, by name, the expired ones, too.
+    /// Iterates over a table's entries whose names start with `prefix`, sorted by name. Includes
+    /// expired entries.
     pub fn cells_under<'a>(
         &'a self,
         table: Table,
@@ -253,13 +259,13 @@ impl State {
             .take_while(move |(key, _)| key.table == table && key.name.starts_with(prefix))
     }
 
-    /// A history record.
+    /// Returns the history entry with this ID.
     #[must_use]
     pub fn history(&self, id: u64) -> Option<&Arc<Stub>> {
         self.past.get(id)
     }
 
-    /// The history of a configuration, newest first.
+    /// Iterates over a config's history, newest first.
     pub fn history_of<'a>(
         &'a self,
         key: &GroupKey,
@@ -267,23 +273,23 @@ impl State {
         self.past.of(key)
     }
 
-    /// All history records, oldest first.
+    /// Iterates over all history entries, oldest first.
     pub fn all_history(&self) -> impl DoubleEndedIterator<Item = &Arc<Stub>> {
         self.past.all()
     }
 
-    /// The history records in front of an id, newest first.
+    /// Iterates over the history entries with an ID below `id`, newest first.
     pub fn history_before(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
         self.past.before(id)
     }
 
-    /// Number of history records.
+    /// Returns the number of history entries.
     #[must_use]
     pub fn history_count(&self) -> usize {
         self.past.len()
     }
 
-    /// Weight of all history records, in bytes ([`Stub::weight`]).
+    /// Returns the total [`Stub::weight`] of the history, in bytes.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.past.bytes()
@@ -296,14 +302,15 @@ impl State {
         self.past.excess(max_bytes, max_records)
     }
 
-    /// The reply kept for a proposal, if it was applied and may still be asked about.
+    /// Returns the cached reply to a proposal that was applied and is still in its origin's
+    /// deduplication window.
     #[must_use]
     pub fn kept_reply(&self, origin: u64, nonce: u64, sequence: u64) -> Option<Reply> {
         self.origins.get(&origin)?.kept(nonce, sequence)
     }
 
-    /// Hash of everything replicated but the log position: configurations, kept replies, revision
-    /// and times. Equal at equal revision on every replica.
+    /// Returns the hash of all replicated state except the log position. It is equal on all
+    /// replicas at the same revision.
     #[must_use]
     pub fn hash(&self) -> [u8; 16] {
         let mut text = self.config_hash.to_be_bytes().to_vec();
@@ -316,7 +323,7 @@ impl State {
         if self.keeps_steady_time() {
             text.extend_from_slice(&self.header.steady.0.to_be_bytes());
         }
-        // Nothing before level 3: as the releases before it hash.
+        // Add nothing below level 3, to match the hash of older releases.
         if self.past.last() > 0 || self.extra != Sum::default() {
             text.extend_from_slice(&self.past.last().to_be_bytes());
             text.extend_from_slice(&self.extra.count.to_be_bytes());
@@ -325,13 +332,14 @@ impl State {
         Md5::of(&text).0
     }
 
-    /// The hash computed from every datum instead of step by step, to check a loaded state.
+    /// Recomputes the config hash from all configs, to verify a loaded state.
     #[must_use]
     pub fn recomputed_config_hash(&self) -> u128 {
         self.configs().fold(0, |sum, (key, datum)| sum.wrapping_add(datum.digest(key)))
     }
 
-    /// Whether the sums over everything else are those that were kept step by step.
+    /// Returns whether the incrementally maintained hash of gray releases, history, namespaces and
+    /// KV entries matches a full recomputation.
     #[must_use]
     pub fn is_extra_hash_right(&self) -> bool {
         let mut sum = Sum::default();
@@ -344,12 +352,12 @@ impl State {
         sum == self.extra
     }
 
-    /// Applies one proposal. Cannot fail: a refusal is a reply.
+    /// Applies one proposal. Never fails: a rejection is reported in the reply.
     pub fn apply(&mut self, revision: Revision, proposal: &Proposal) -> Applied {
         self.apply_drafted(revision, proposal, Drafts::default())
     }
 
-    /// The same with what was made for it before ([`super::Drafted`]).
+    /// Applies one proposal, using the config entries prepared for it ([`super::Drafted`]).
     pub(super) fn apply_drafted(
         &mut self,
         revision: Revision,
@@ -383,7 +391,7 @@ impl State {
         self.header.cluster.feature_level >= time::LEVEL
     }
 
-    /// Time passes until a leader's stamp.
+    /// Advances the state's clocks to a leader's timestamp.
     fn pass(&mut self, until: Stamp) {
         let Stamp { date, steady } = until;
         if self.keeps_steady_time() {
@@ -395,7 +403,8 @@ impl State {
         }
     }
 
-    /// What a command would do to this state at the next revision, and the state after it. O(log n).
+    /// Dry-runs a command at the next revision. Returns the result and the resulting state. O(log
+    /// n).
     #[must_use]
     pub fn foretell(&self, command: &Command) -> (Applied, Self) {
         let mut after = self.clone();
@@ -414,8 +423,8 @@ impl State {
         }
     }
 
-    /// What the disk must know of an origin: asked once for a group of proposals, because a
-    /// shared copy of the replies makes the next proposal of that origin copy them.
+    /// Returns the row change for an origin. Call it once per group of proposals: the change shares
+    /// the replies, so the origin's next proposal must copy them.
     pub(super) fn origin_change(&self, id: u64) -> Option<RowChange> {
         self.origins.get(&id).map(|origin| RowChange::Origin(id, Some(Arc::clone(origin))))
     }
@@ -429,14 +438,14 @@ impl State {
         self.header.membership = membership;
     }
 
-    /// The same state with other members, in the raft crate's encoding: for a restore.
+    /// Returns the state with a new membership, in the raft crate's encoding. Used by restore.
     #[must_use]
     pub fn with_membership(mut self, membership: Bytes) -> Self {
         self.set_membership(membership);
         self
     }
 
-    /// The header as a record.
+    /// Encodes the header.
     #[must_use]
     pub fn header_record(&self) -> Bytes {
         let Header { applied, revision, time, steady, membership, cluster } = &self.header;
@@ -463,12 +472,12 @@ impl State {
         })
     }
 
-    /// Every row of the state, by kind and key. Blocks: those of the history are read from a file.
+    /// Encodes all rows, ordered by type and key. Blocks, because history rows are read from disk.
     pub fn rows(&self) -> impl Iterator<Item = Result<Bytes, Unreadable>> {
         self.rows_without_history().map(Ok).chain(self.past.all().map(|stub| stub.row()))
     }
 
-    /// Every row but those of the history.
+    /// Encodes all rows except the history.
     pub(super) fn rows_without_history(&self) -> impl Iterator<Item = Bytes> {
         let configs = self.configs.iter().map(|(key, datum)| config::row(key, datum));
         let origins = self.origins.iter().map(|(id, origin)| origin::row(*id, origin));

@@ -1,8 +1,8 @@
-//! What memory has of a history record: what lists, bounds and the state hash need. The rest is in a
-//! file ([`super::disk`]), and is read when somebody asks for it.
+//! The in-memory part of a history entry: the fields needed for listing, size limits and the state
+//! hash. The payload is in a file ([`super::disk`]) and is read on demand.
 //!
-//! A record is whole in memory until that file has it: apply waits for no disk and depends on none.
-//! Where it lies is no part of the state, so that it may change under all copies of the state at once.
+//! The payload stays in memory until it is written, so apply never waits for or depends on the
+//! disk. Its location is not part of the state, and can change for all copies of the state at once.
 
 use std::io;
 use std::sync::Arc;
@@ -15,53 +15,53 @@ use crate::key::GroupKey;
 use crate::kind::history::{self, History, Operation};
 use crate::time::{LogTime, Revision};
 
-/// Why a history record cannot be read.
+/// An error while reading a history entry's payload.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
-    /// The file system refused.
+    /// An I/O operation failed.
     #[error("cannot read history entry {id} from the on-disk store: {source}")]
     Io {
-        /// Its id.
+        /// The history entry's ID.
         id: u64,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Not what was written. Snapshot and log still have it.
+    /// The record is corrupt. The snapshot and the Raft log still contain the entry.
     #[error(
         "history entry {id} is corrupt in the on-disk store: restart this node to rebuild the \
          store"
     )]
     Damaged {
-        /// Its id.
+        /// The history entry's ID.
         id: u64,
     },
 }
 
-/// One history record without what it keeps. Shared by all copies of the state.
+/// A history entry without its payload. Shared by all copies of the state.
 #[derive(Debug)]
 pub struct Stub {
-    /// From 1, one more for each record of the cluster.
+    /// The cluster-wide sequential ID, starting at 1.
     pub id: u64,
-    /// Of which configuration.
+    /// The config's key.
     pub key: GroupKey,
-    /// What was done.
+    /// The type of write.
     pub operation: Operation,
-    /// To which gray release; `None`: to the formal content.
+    /// The name of the gray release, or `None` for formal content.
     pub gray_name: Option<Box<str>>,
-    /// By which command.
+    /// The revision of the command.
     pub revision: Revision,
-    /// The leader's time of it.
+    /// The time of the write, by the leader's clock.
     pub time: LogTime,
-    /// Length of what it keeps: far below 4 GiB.
+    /// The payload size, which is far below 4 GiB.
     bytes: u32,
     /// Size of a gray release's address list and other metadata, in addition to `bytes`.
     gray_metadata_bytes: u32,
-    /// In bytes, which need no alignment.
+    /// Stored as bytes to avoid the alignment of `u128`.
     digest: [u8; 16],
     whole: Mutex<Whole>,
 }
 
-/// Where the whole record is.
+/// The location of the complete entry.
 #[derive(Debug, Clone)]
 enum Whole {
     Memory(Arc<History>),
@@ -84,37 +84,37 @@ impl Stub {
         }
     }
 
-    /// Of a record that no file has yet.
+    /// Creates an entry whose payload is in memory.
     pub(super) fn of(record: History) -> Self {
         let record = Arc::new(record);
         Self::new(&record, Whole::Memory(Arc::clone(&record)))
     }
 
-    /// Of a record that was read from a file, and stays there.
+    /// Creates an entry whose payload stays on disk at `place`.
     pub(super) fn at(record: &History, place: PartPlace) -> Self {
         Self::new(record, Whole::File(place))
     }
 
-    /// The whole record. Blocks: it may have to be read from a file.
+    /// Returns the complete entry. Blocks if it must be read from disk.
     ///
     /// # Errors
-    /// [`Unreadable`].
+    /// Returns [`Unreadable`] on an I/O error or corruption.
     pub fn read(&self) -> Result<Arc<History>, Unreadable> {
         match self.whole() {
             Whole::Memory(record) => Ok(record),
             Whole::File(place) => {
                 let damaged = |_| Unreadable::Damaged { id: self.id };
                 let record = history::decode(self.row_at(&place)?).map_err(damaged)?;
-                // One text for all records of a configuration.
+                // Share one key string among all entries of a config.
                 Ok(Arc::new(History { key: self.key.clone(), ..record }))
             }
         }
     }
 
-    /// The row that keeps the record in a snapshot. Blocks as [`Self::read`] does.
+    /// Returns the entry's snapshot row. Blocks if it must be read from disk.
     ///
     /// # Errors
-    /// [`Unreadable`].
+    /// Returns [`Unreadable`] on an I/O error or corruption.
     pub(super) fn row(&self) -> Result<Bytes, Unreadable> {
         match self.whole() {
             Whole::Memory(record) => Ok(history::row(&record)),
@@ -132,8 +132,8 @@ impl Stub {
         Ok(part.ok_or(Unreadable::Damaged { id })?.row)
     }
 
-    /// The part that keeps the record in a file, as it lies in another one. Damage is copied: it is one
-    /// record's, and no reason to keep the others from being written.
+    /// Returns the entry's record for a history file. A record already on disk is copied without
+    /// validation, so that one corrupt entry does not prevent writing the others.
     pub(super) fn part(&self, index: u64) -> io::Result<Bytes> {
         match self.whole() {
             Whole::Memory(record) => {
@@ -143,13 +143,13 @@ impl Stub {
         }
     }
 
-    /// A file has the record: memory lets it go.
+    /// Records the payload's location on disk, and releases the in-memory copy.
     pub(super) fn is_at(&self, place: PartPlace) {
-        // Freed when the lock is open again.
+        // Free the payload after the lock is released.
         drop(std::mem::replace(&mut *self.whole.lock(), Whole::File(place)));
     }
 
-    /// Where it lies, if a file has it.
+    /// Returns the payload's location, or `None` if it is still in memory.
     pub(super) fn place(&self) -> Option<PartPlace> {
         match self.whole() {
             Whole::Memory(_) => None,
@@ -179,7 +179,7 @@ impl Stub {
         u64::from(self.bytes) + history::OVERHEAD_BYTES
     }
 
-    /// Its share of the state hash.
+    /// Returns the entry's contribution to the state hash.
     pub(super) const fn digest(&self) -> u128 {
         u128::from_be_bytes(self.digest)
     }

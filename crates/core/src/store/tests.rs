@@ -1,4 +1,4 @@
-//! Apply against a plain map, replicas against each other, rows out and in.
+//! Tests of apply against a model, replica determinism, and row round trips.
 
 mod cells;
 mod drafts;
@@ -128,7 +128,8 @@ fn proposals(steps: &[Step]) -> Vec<Proposal> {
     made
 }
 
-/// The same commands on a plain map: what configurations must hold.
+/// Applies the commands to a plain map, which gives the expected content and version of each
+/// config.
 fn model(proposals: &[Proposal]) -> BTreeMap<GroupKey, (Bytes, u64)> {
     let mut map: BTreeMap<GroupKey, (Bytes, u64)> = BTreeMap::new();
     let mut last = 0;
@@ -275,10 +276,18 @@ fn who_says_no_type_leaves_it_as_it_is() {
         state.apply(Revision(revision), &decode_proposal(sealed).unwrap());
         state.config(&key(1)).unwrap().content_type()
     };
-    assert_eq!(publish(1, ContentType::Text, true), ContentType::Text, "there was none");
+    assert_eq!(
+        publish(1, ContentType::Text, true),
+        ContentType::Text,
+        "a new config uses the given type"
+    );
     assert_eq!(publish(2, ContentType::Json, false), ContentType::Json);
     assert_eq!(publish(3, ContentType::Text, true), ContentType::Json);
-    assert_eq!(publish(4, ContentType::Text, false), ContentType::Text, "somebody said so");
+    assert_eq!(
+        publish(4, ContentType::Text, false),
+        ContentType::Text,
+        "an explicit type replaces the stored one"
+    );
 }
 
 #[test]

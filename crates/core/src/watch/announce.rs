@@ -1,4 +1,4 @@
-//! From a changed key to its waiters, beside apply.
+//! Dispatches config changes to waiters, concurrently with apply.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,40 +14,40 @@ use super::{ClientMd5, KEPT, SHARDS, WaiterId, WatchIndex};
 use crate::key::GroupKey;
 use crate::kind::gray::{Labels, Standing};
 
-/// Listeners visited under one lock and woken before the announcer lets others run: some
-/// microseconds, for those who were woken want the same lock to leave.
+/// Listeners visited per lock acquisition before the dispatcher yields. This takes a few
+/// microseconds; woken waiters need the same lock to unregister.
 const STEP: usize = 64;
 
-/// Forms of a response that a [`Announcement`] keeps.
+/// Number of response formats that an [`Announcement`] caches.
 const RENDERED: usize = 4;
 
-/// What one announcement says, shared by all whom it wakes.
+/// A change notification, shared by all the waiters that it wakes.
 #[derive(Debug)]
 pub struct Announcement {
-    /// The key.
+    /// The changed config.
     pub key: GroupKey,
-    /// What the store had when it was announced.
+    /// The config's published versions at dispatch time.
     pub standing: Standing,
-    /// When the change was queued (of several that were announced together, the first).
+    /// The time at which the change was queued. For coalesced changes, the time of the first.
     pub at: Instant,
     rendered: [OnceLock<Bytes>; RENDERED],
 }
 
 impl Announcement {
-    /// A change to announce.
+    /// Creates a notification.
     #[must_use]
     pub fn new(key: GroupKey, standing: Standing, at: Instant) -> Self {
         Self { key, standing, at, rendered: Default::default() }
     }
 
-    /// Whether a client with these labels that claims `md5` must be told.
+    /// Returns whether a client with these labels and this MD5 must be notified.
     #[must_use]
     pub fn concerns(&self, labels: &Labels, md5: ClientMd5) -> bool {
         !md5.matches(self.standing.md5_for(labels))
     }
 
-    /// The bytes of one form of answer, made once and shared: `slot` 0 to 3 means what the caller
-    /// decides. From 4 on nothing is kept.
+    /// Returns a response body, rendered once and shared. The caller assigns a format to each
+    /// `slot` from 0 to 3. Higher slots are not cached.
     pub fn rendered(&self, slot: usize, make: impl FnOnce(&GroupKey) -> Bytes) -> Bytes {
         match self.rendered.get(slot) {
             Some(kept) => kept.get_or_init(|| make(&self.key)).clone(),
@@ -56,12 +56,14 @@ impl Announcement {
     }
 }
 
-/// Those who registered in the index, as the announcer sees them.
+/// The dispatcher's interface to the waiters registered in the index.
 pub trait Waiters {
-    /// Tells a waiter of a change, with the tag and the claim it registered under that key; true
-    /// when it was still waiting and the change concerns it ([`Announcement::concerns`]: only a waiter
-    /// knows its labels). Called under a shard's lock: so it must not touch the index, and it adds
-    /// the waker to `wakers` instead of using it.
+    /// Notifies a waiter, passing the tag and MD5 that it registered for the key. Returns true if
+    /// it was still waiting and the change affects it. The implementation checks
+    /// [`Announcement::concerns`], because only the waiter knows its labels.
+    ///
+    /// Called under a shard lock, so it must not access the index, and must add its waker to
+    /// `wakers` rather than wake it.
     fn wake(
         &self,
         waiter: WaiterId,
@@ -71,20 +73,20 @@ pub trait Waiters {
     ) -> bool;
 }
 
-/// The changed keys that are still to be announced: each watched key at most once.
+/// The queue of changed keys to dispatch. It holds each watched key at most once.
 #[derive(Debug)]
 pub struct AnnounceQueue {
     pub(super) index: Arc<WatchIndex>,
-    /// For those who watch patterns.
+    /// The feed of changed keys for fuzzy watchers.
     feed: KeyFeed<GroupKey>,
-    /// A bit for each shard that has marked keys.
+    /// One bit per shard that has dirty keys.
     marked: [AtomicU64; SHARDS / 64],
-    /// A permit whenever a bit was set since the announcer last looked.
+    /// Signaled whenever a bit in `marked` is set.
     news: Notify,
     closed: AtomicBool,
-    /// One announcer at a time: a shard has one cursor.
+    /// Admits one dispatcher at a time, because a shard has only one cursor.
     announcing: Mutex<()>,
-    /// Rounds over the marked shards that have begun, and the last that has ended.
+    /// The number of dispatch rounds started. `ended` holds the last completed round.
     begun: AtomicU64,
     ended: watch::Sender<u64>,
     announced: AtomicU64,
@@ -92,7 +94,7 @@ pub struct AnnounceQueue {
 }
 
 impl AnnounceQueue {
-    /// An empty queue over an index.
+    /// Creates an empty queue for an index.
     #[must_use]
     pub fn new(index: Arc<WatchIndex>) -> Self {
         Self {
@@ -109,8 +111,8 @@ impl AnnounceQueue {
         }
     }
 
-    /// Queues a key whose new state is readable already. Cheap: nothing when nobody watches the
-    /// key or when it is queued already. `at` is the time of the change, for log lines.
+    /// Queues a key whose new state is already readable. Does not queue a key that is unwatched or
+    /// already queued. `at` is the time of the change, used for logging.
     pub fn queue(&self, key: &GroupKey, at: Instant) {
         self.feed.note(key);
         self.mark(key, at);
@@ -125,13 +127,13 @@ impl AnnounceQueue {
         }
     }
 
-    /// Queues every watched key for which `differs` is true: after the whole state was replaced.
-    /// Waiters that are up to date with the store are not woken, so `|_| true` is right as well.
+    /// Queues every watched key for which `differs` returns true, after the state was replaced.
+    /// Up-to-date waiters are not woken, so `|_| true` is also correct.
     pub fn queue_watched(&self, at: Instant, differs: impl Fn(&GroupKey) -> bool) {
         self.feed.note_any();
         let mut keys = Vec::new();
         for shard in &self.index.shards {
-            // A key that comes while this runs is compared by its waiter with the new state.
+            // A waiter that registers during this scan compares with the new state itself.
             let steps = shard.lock().key_steps();
             for step in 0..steps {
                 shard.lock().keys(step, &mut keys);
@@ -142,16 +144,18 @@ impl AnnounceQueue {
         }
     }
 
-    /// Every key that is written, for those who watch patterns.
+    /// Returns the feed of all changed keys, for fuzzy watchers.
     #[must_use]
     pub const fn feed(&self) -> &KeyFeed<GroupKey> {
         &self.feed
     }
 
-    /// Announces until [`AnnounceQueue::close`]: takes the marked keys, looks up what the store
-    /// has *now* and wakes the waiters that claimed something else. The others stay. A second
-    /// call waits for the first to end. To stop it, close the queue: dropping the future in the
-    /// middle forgets the keys it had taken.
+    /// Runs the dispatcher until [`AnnounceQueue::close`]. For each dirty key, looks up the
+    /// *current* state and wakes only the waiters whose MD5 differs. A second call waits for the
+    /// first to return.
+    ///
+    /// Not cancel-safe: dropping the future loses the keys that it has taken. Close the queue
+    /// instead.
     pub async fn run(&self, lookup: impl Fn(&GroupKey) -> Standing, waiters: &impl Waiters) {
         let _one_at_a_time = self.announcing.lock().await;
         let (mut keys, mut wakers) = (Vec::new(), Vec::new());
@@ -173,40 +177,41 @@ impl AnnounceQueue {
                     keys.shrink_to(KEPT);
                 }
             }
-            // The queue may be closed by now, for ever.
+            // Use `max`, because `close` may already have set the value to `u64::MAX`.
             self.ended.send_modify(|ended| *ended = round.max(*ended));
         }
     }
 
-    /// Waits until everything that was queued before is announced, or the queue is closed.
+    /// Waits until all previously queued keys are dispatched or the queue is closed.
     pub async fn settled(&self) {
-        // A round that begins from now on sees all marks.
+        // Any round that starts after this point sees all current marks.
         let round = self.begun.load(Ordering::SeqCst) + 1;
         self.news.notify_one();
-        // The sender is held here.
+        // Cannot fail, because `self` holds the sender.
         drop(self.ended.subscribe().wait_for(|ended| *ended >= round).await);
     }
 
-    /// Ends [`AnnounceQueue::run`]; what is queued stays unannounced.
+    /// Stops [`AnnounceQueue::run`]. Queued keys are not dispatched.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         self.news.notify_one();
         self.ended.send_replace(u64::MAX);
     }
 
-    /// How many keys are queued now: never more than are watched. Visits every shard.
+    /// Returns the number of queued keys, which never exceeds the number of watched keys. Locks
+    /// every shard.
     #[must_use]
     pub fn queued(&self) -> usize {
         self.index.dirty()
     }
 
-    /// How many keys were announced so far.
+    /// Returns the total number of keys dispatched.
     #[must_use]
     pub fn announced(&self) -> u64 {
         self.announced.load(Ordering::Relaxed)
     }
 
-    /// How many waiters were woken so far.
+    /// Returns the total number of waiters woken.
     #[must_use]
     pub fn woken(&self) -> u64 {
         self.woken.load(Ordering::Relaxed)
@@ -224,7 +229,7 @@ impl AnnounceQueue {
         let mut change: Option<Arc<Announcement>> = None;
         let shard = self.index.start_fan_out(key);
         loop {
-            // Looked up again for each step, since the store may move on while others run.
+            // Look up again on each step, because the store can change while this task yields.
             let standing = lookup(key);
             if change.as_ref().is_some_and(|change| change.standing != standing) {
                 change = None;
@@ -249,7 +254,7 @@ impl AnnounceQueue {
     }
 }
 
-/// Lets the executor run other tasks once.
+/// Yields to the executor once.
 pub(crate) async fn yield_now() {
     let mut yielded = false;
     poll_fn(|context| {

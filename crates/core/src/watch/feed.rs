@@ -1,8 +1,8 @@
-//! Which keys were written, for those who watch patterns instead of keys: of configurations, or of
-//! services.
+//! A feed of changed config or service keys, for fuzzy watchers.
 //!
-//! Off, it costs one load a change. On, it keeps each changed key once until somebody takes them;
-//! beyond a bound it forgets the keys and says that any may have changed.
+//! When disabled, it costs one atomic load per change. When enabled, it collects each changed key
+//! once until it is consumed. On overflow, it drops the keys and reports that any key may have
+//! changed.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,23 +10,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Keys that are kept until they are taken.
+/// Maximum number of buffered keys.
 const KEPT_KEYS: usize = 65_536;
 
-/// What was written since the last look.
+/// The keys that changed since the last read of the feed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Fed<K> {
-    /// These keys.
+    /// Exactly these keys changed.
     Keys(BTreeSet<K>),
-    /// Any key: the whole state was replaced, or more were written than are kept.
+    /// Any key may have changed: the state was replaced or the buffer overflowed.
     Any,
 }
 
-/// See the module.
+/// A bounded, deduplicating buffer of changed keys.
 #[derive(Debug)]
 pub struct KeyFeed<K> {
     is_on: AtomicBool,
-    /// The keys; `None` when any may have changed.
+    /// The changed keys, or `None` if any key may have changed.
     written: Mutex<Option<BTreeSet<K>>>,
     news: Notify,
 }
@@ -38,20 +38,20 @@ impl<K> Default for KeyFeed<K> {
 }
 
 impl<K: Ord + Clone> KeyFeed<K> {
-    /// Notes keys from now on. Look at the state after this, not before.
+    /// Starts recording keys. Read the state after this call, not before.
     pub fn switch_on(&self) {
         if !self.is_on.swap(true, Ordering::SeqCst) {
             *self.written.lock() = Some(BTreeSet::new());
         }
     }
 
-    /// Notes no more, and forgets.
+    /// Stops recording and clears the buffer.
     pub fn switch_off(&self) {
         self.is_on.store(false, Ordering::SeqCst);
         *self.written.lock() = Some(BTreeSet::new());
     }
 
-    /// A key was written; its new state is readable.
+    /// Records a changed key. Its new state must already be readable.
     pub fn note(&self, key: &K) {
         if !self.is_on.load(Ordering::SeqCst) {
             return;
@@ -67,7 +67,7 @@ impl<K: Ord + Clone> KeyFeed<K> {
         self.news.notify_one();
     }
 
-    /// The whole state was replaced.
+    /// Records that the entire state was replaced.
     pub fn note_any(&self) {
         if self.is_on.load(Ordering::SeqCst) {
             *self.written.lock() = None;
@@ -75,7 +75,7 @@ impl<K: Ord + Clone> KeyFeed<K> {
         }
     }
 
-    /// Waits until something was written, and takes it. For one caller.
+    /// Waits for changes, then returns and clears them. Supports only one caller.
     pub async fn next(&self) -> Fed<K> {
         loop {
             self.news.notified().await;

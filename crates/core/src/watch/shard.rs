@@ -1,9 +1,8 @@
-//! One shard of the watch index: a chained hash table from key to the list of its listeners.
+//! One shard of the watch index: a chained hash table from key to its list of listeners.
 //!
-//! Layout, chosen for bytes and for few cache misses on the way from a key to its first listener:
-//! bucket (4 bytes) → [`Watched`] (24 bytes, one for each watched key) → [`Listener`] (32 bytes, one
-//! for each key of each waiter). Listeners of one key form a list linked both ways, so that one of
-//! 10 000 leaves in O(1) without touching anything outside this shard.
+//! The layout minimizes memory and cache misses from a key to its first listener: bucket (4 bytes)
+//! → [`Watched`] (24 bytes per watched key) → [`Listener`] (32 bytes per key of each waiter). A
+//! key's listeners form a doubly linked list, so removing one is O(1) and touches only this shard.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
@@ -16,26 +15,26 @@ use crate::content::Md5;
 use crate::key::GroupKey;
 use crate::kind::gray::Standing;
 
-/// Bits of an entry's id; the last id means "none".
+/// Bits of an entry ID. The highest ID means "none".
 const ENTRY_BITS: u32 = 20;
 const NO_ENTRY: u32 = (1 << ENTRY_BITS) - 1;
-/// Bits of a listener's id inside its shard; the byte above names the shard.
+/// Bits of a listener ID within its shard. The remaining high byte is the shard number.
 pub(super) const LISTENER_BITS: u32 = 24;
 const LEAST_BUCKETS: usize = 8;
-/// Room for marks that a shard keeps after an announcement.
+/// Capacity that the dirty map retains after a dispatch.
 const KEPT_MARKS: usize = 32;
 
-/// How keys are hashed: a hasher to start from.
+/// A `BuildHasher` that clones an initial hasher state.
 #[derive(Debug, Clone)]
 pub(super) struct Hashing(DefaultHasher);
 
 impl Hashing {
-    /// Another one in each process.
+    /// Uses a random seed.
     pub(super) fn seeded() -> Self {
         Self(RandomState::new().build_hasher())
     }
 
-    /// Always the same one.
+    /// Uses a fixed seed.
     pub(super) fn unseeded() -> Self {
         Self(DefaultHasher::new())
     }
@@ -55,10 +54,10 @@ const _: () = assert!(slot_bytes::<Watched>() == 24 && slot_bytes::<Listener>() 
 #[derive(Debug)]
 struct Watched {
     key: GroupKey,
-    /// First listener; never [`NIL`], for an entry leaves with its last listener.
+    /// The first listener. Never [`NIL`], because an entry is removed with its last listener.
     head: u32,
-    /// High 12 bits: part of the key's hash, so that a neighbour in the chain is told apart
-    /// without reading its text. Low 20 bits: the next entry of the bucket.
+    /// High 12 bits: part of the key's hash, which avoids most string comparisons in a chain. Low
+    /// 20 bits: the next entry in the bucket.
     link: u32,
 }
 
@@ -72,15 +71,15 @@ impl Watched {
     }
 }
 
-/// What a client claims about one key.
+/// One waiter's registration for one key, with the client's MD5.
 #[derive(Debug)]
 struct Listener {
     digest: [u8; 16],
     waiter: WaiterId,
-    /// Neighbours among the listeners of the key, [`NIL`] at the ends.
+    /// Links in the key's listener list, [`NIL`] at the ends.
     before: u32,
     after: u32,
-    /// Entry (20 bits), tag (8 bits), kind of claim (2 bits).
+    /// Entry ID (20 bits), tag (8 bits) and [`ClientMd5`] variant (2 bits).
     packed: u32,
 }
 
@@ -125,17 +124,17 @@ impl Listener {
     }
 }
 
-/// See the module.
+/// The watched keys and listeners of one shard.
 #[derive(Debug)]
 pub(super) struct Shard {
-    /// First entry of each chain; the length is a power of two, or 0 before the first key.
+    /// The first entry of each chain. The length is a power of two, or 0 before the first key.
     buckets: Vec<u32>,
     entries: Slab<Watched>,
     listeners: Slab<Listener>,
-    /// The entries whose key changed and was not announced yet, each with the time of its first
-    /// such change. An entry that leaves takes its mark along.
+    /// Entries with undispatched changes, each with the time of the first such change. Removing an
+    /// entry also removes its mark.
     dirty: HashMap<u32, Instant, BuildHasherDefault<DefaultHasher>>,
-    /// The next listener of the fan-out under way; moved on when that listener leaves.
+    /// The next listener of the current fan-out. It advances if that listener is removed.
     cursor: u32,
 }
 
@@ -162,7 +161,7 @@ impl Shard {
         self.dirty.len()
     }
 
-    /// Adds a listener; `None` when the shard is full.
+    /// Adds a listener. Returns `None` if the shard is full.
     pub(super) fn listen(
         &mut self,
         state: &Hashing,
@@ -191,14 +190,14 @@ impl Shard {
         Some(id)
     }
 
-    /// Another claim of a listener.
+    /// Updates a listener's MD5 and tag.
     pub(super) fn claim(&mut self, id: u32, md5: ClientMd5, tag: u8) {
         if let Some(listener) = self.listeners.get_mut(id) {
             listener.claim(md5, tag);
         }
     }
 
-    /// Removes a listener, and its key's entry when it was the last.
+    /// Removes a listener, and the key's entry if it was the last one.
     pub(super) fn unlisten(&mut self, state: &Hashing, id: u32) {
         let Some(gone) = self.listeners.remove(id) else { return };
         if self.cursor == id {
@@ -216,7 +215,7 @@ impl Shard {
         }
     }
 
-    /// Notes that a key changed. True when this made the mark: the key is watched and had none.
+    /// Marks a key as dirty. Returns true if the key is watched and was not already dirty.
     pub(super) fn mark_dirty(&mut self, hash: u64, key: &GroupKey, at: Instant) -> bool {
         let Some(entry) = self.find(hash, key) else { return false };
         let before = self.dirty.len();
@@ -224,7 +223,7 @@ impl Shard {
         self.dirty.len() > before
     }
 
-    /// Hands out the marked keys and takes their marks away.
+    /// Moves the dirty keys to `into` and clears their marks.
     pub(super) fn take_dirty(&mut self, into: &mut Vec<(GroupKey, Instant)>) {
         for (id, at) in self.dirty.drain() {
             if let Some(entry) = self.entries.get(id) {
@@ -240,10 +239,10 @@ impl Shard {
         self.cursor = entry.map_or(NIL, |entry| entry.head);
     }
 
-    /// Moves the cursor over up to `limit` listeners and calls `wake` for those whose claim is
-    /// not `server`; for all of them, with their claims, where releases decide who has what. One
-    /// that `wake` woke has no claim any more: nobody knows what its client has until it says it
-    /// again. True when there are more.
+    /// Advances the cursor over up to `limit` listeners. Calls `wake` for each listener whose MD5
+    /// differs from `server`, or for every listener if the config has gray releases. A woken
+    /// listener's MD5 becomes unknown until the client sends it again. Returns true if listeners
+    /// remain.
     pub(super) fn fan_out(
         &mut self,
         server: &Standing,
@@ -264,7 +263,7 @@ impl Shard {
         self.cursor != NIL
     }
 
-    /// The listeners of a key, with what each claims.
+    /// Calls `visit` with each listener of a key and its MD5.
     pub(super) fn listeners_of(
         &self,
         hash: u64,
@@ -279,7 +278,7 @@ impl Shard {
         }
     }
 
-    /// All listeners of all keys.
+    /// Calls `visit` for all listeners of all keys.
     pub(super) fn all_listeners(&self, visit: &mut dyn FnMut(&GroupKey, WaiterId, ClientMd5)) {
         for (_, listener) in self.listeners.iter() {
             if let Some(entry) = self.entries.get(listener.entry()) {
@@ -298,18 +297,18 @@ impl Shard {
         self.cursor != NIL
     }
 
-    /// How many steps [`Shard::keys`] takes.
+    /// Returns the number of steps that [`Shard::keys`] needs to cover all keys.
     pub(super) const fn key_steps(&self) -> usize {
         self.entries.chunks()
     }
 
-    /// The watched keys of one step, some hundreds.
+    /// Appends the watched keys of one step (one slab chunk) to `into`.
     pub(super) fn keys(&self, step: usize, into: &mut Vec<GroupKey>) {
         into.extend(self.entries.chunk(step).map(|(_, entry)| entry.key.clone()));
     }
 
     fn bucket(&self, hash: u64) -> usize {
-        // The low 12 bits tell neighbours apart and the high 8 choose the shard.
+        // The low 12 bits are stored in the entry, and the high 8 bits select the shard.
         let mask = self.buckets.len().wrapping_sub(1);
         usize::try_from((hash >> 12) & 0xfff_ffff).unwrap_or_default() & mask
     }
@@ -384,7 +383,7 @@ impl Shard {
     }
 }
 
-/// The part of a hash that an entry keeps: its low 12 bits.
+/// Returns the low 12 bits of a hash, which an entry stores.
 const fn mark(hash: u64) -> u32 {
     (hash & 0xfff) as u32
 }

@@ -1,14 +1,14 @@
-//! A slab that hands out small ids, grows without copying and gives its memory back.
+//! A slab allocator with small integer IDs that grows without copying and releases unused memory.
 //!
-//! Values sit in chunks of [`CHUNK`]: growing never copies or doubles more than one, and a chunk
-//! whose last value left is freed. Larger ones are no faster and waste more.
-//! Ids are reused, so whoever keeps one must own what it names.
+//! Values are stored in chunks of [`CHUNK`]. Growth reallocates at most one chunk, and an empty
+//! chunk is freed. Larger chunks are no faster and waste more memory. IDs are reused, so only a
+//! value's owner may keep its ID.
 
-/// Values in one chunk.
+/// Number of values per chunk.
 pub(crate) const CHUNK: usize = 128;
 const CHUNK_BITS: u32 = CHUNK.trailing_zeros();
 
-/// No value has this id.
+/// An ID that no value has.
 pub(crate) const NIL: u32 = u32::MAX;
 
 #[derive(Debug)]
@@ -21,43 +21,43 @@ enum Slot<T> {
 #[derive(Debug)]
 struct Chunk<T> {
     slots: Vec<Slot<T>>,
-    /// First of the vacant slots, as an id of the slab.
+    /// The slab ID of the first vacant slot.
     vacant: u32,
     used: u32,
 }
 
-/// See the module.
+/// A chunked slab of values addressed by `u32` IDs.
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
-    /// Chunks with room, the one to fill next at the end. Every chunk with room is here once.
+    /// Every chunk that has free slots, listed once. The last one is filled next.
     open: Vec<u32>,
     len: usize,
     limit: u32,
 }
 
-/// Bytes that a value of `T` takes in a slab.
+/// Returns the size of a slab slot for `T`, in bytes.
 pub(crate) const fn slot_bytes<T>() -> usize {
     size_of::<Slot<T>>()
 }
 
 impl<T> Slab<T> {
-    /// An empty slab whose ids stay below `limit`.
+    /// Creates an empty slab whose IDs stay below `limit`.
     pub(crate) const fn new(limit: u32) -> Self {
         Self { chunks: Vec::new(), open: Vec::new(), len: 0, limit }
     }
 
-    /// How many values there are.
+    /// Returns the number of values.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
 
-    /// How many chunks have memory: what [`Slab::chunk`] counts to.
+    /// Returns the number of chunks, which bounds the index for [`Slab::chunk`].
     pub(crate) const fn chunks(&self) -> usize {
         self.chunks.len()
     }
 
-    /// The values of one chunk with their ids.
+    /// Iterates over the values of one chunk, with their IDs.
     pub(crate) fn chunk(&self, index: usize) -> impl Iterator<Item = (u32, &T)> {
         let first = u32::try_from(index << CHUNK_BITS).unwrap_or(NIL);
         let slots = self.chunks.get(index).map_or(&[][..], |chunk| chunk.slots.as_slice());
@@ -67,12 +67,11 @@ impl<T> Slab<T> {
         })
     }
 
-    /// All values with their ids.
+    /// Iterates over all values, with their IDs.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         (0..self.chunks.len()).flat_map(|index| self.chunk(index))
     }
 
-    /// The value of an id.
     pub(crate) fn get(&self, id: u32) -> Option<&T> {
         match self.chunks.get((id >> CHUNK_BITS) as usize)?.slots.get(id as usize % CHUNK)? {
             Slot::Used(value) => Some(value),
@@ -80,7 +79,6 @@ impl<T> Slab<T> {
         }
     }
 
-    /// The value of an id.
     pub(crate) fn get_mut(&mut self, id: u32) -> Option<&mut T> {
         let chunk = self.chunks.get_mut((id >> CHUNK_BITS) as usize)?;
         match chunk.slots.get_mut(id as usize % CHUNK)? {
@@ -89,7 +87,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Keeps a value; `None` when the ids are used up.
+    /// Inserts a value and returns its ID, or `None` if all IDs are in use.
     pub(crate) fn insert(&mut self, value: T) -> Option<u32> {
         let index = match self.open.last() {
             Some(index) => *index,
@@ -129,7 +127,7 @@ impl<T> Slab<T> {
         Some(index)
     }
 
-    /// Takes a value out; its id is free from now on.
+    /// Removes a value and frees its ID for reuse.
     pub(crate) fn remove(&mut self, id: u32) -> Option<T> {
         let index = id >> CHUNK_BITS;
         let chunk = self.chunks.get_mut(index as usize)?;
@@ -146,7 +144,8 @@ impl<T> Slab<T> {
         }
         chunk.used -= 1;
         self.len -= 1;
-        // The only chunk with room keeps its memory, so that one value coming and going is cheap.
+        // Keep the only chunk with free slots allocated, so that repeatedly adding and removing one
+        // value is cheap.
         if chunk.used == 0 && self.open.len() > 1 {
             chunk.slots = Vec::new();
             chunk.vacant = NIL;
@@ -177,7 +176,8 @@ mod tests {
     #[test]
     fn ids_stay_below_the_limit_and_come_back() {
         let mut slab = Slab::new(130);
-        let ids: Vec<u32> = (0..130).map(|value| slab.insert(value).expect("room")).collect();
+        let ids: Vec<u32> =
+            (0..130).map(|value| slab.insert(value).expect("has capacity")).collect();
         assert_eq!(slab.insert(0), None);
         assert_eq!(ids.iter().max(), Some(&129));
         assert_eq!(slab.remove(70), Some(70));
@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn memory_comes_back_when_values_leave() {
         let mut slab = Slab::new(NIL);
-        let ids: Vec<u32> = (0..10_000).map(|value| slab.insert(value).expect("room")).collect();
+        let ids: Vec<u32> =
+            (0..10_000).map(|value| slab.insert(value).expect("has capacity")).collect();
         for id in ids.iter().filter(|id| **id >= 100) {
             slab.remove(*id);
         }
@@ -208,7 +209,7 @@ mod tests {
             let mut model = BTreeMap::new();
             for (add, n) in steps {
                 if add {
-                    let id = slab.insert(n).expect("room");
+                    let id = slab.insert(n).expect("has capacity");
                     prop_assert_eq!(model.insert(id, n), None);
                 } else if let Some(id) = model.keys().copied().nth(n as usize % (model.len() + 1)) {
                     prop_assert_eq!(slab.remove(id), model.remove(&id));

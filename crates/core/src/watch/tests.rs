@@ -1,4 +1,4 @@
-//! The watch index and its announcing against a naive model, one promise a test.
+//! Tests of the watch index and the dispatcher, including comparisons with a naive model.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -20,7 +20,7 @@ fn md5(text: &str) -> Md5 {
 }
 
 fn waiter(number: u32) -> WaiterId {
-    WaiterId::new(number).expect("not the last")
+    WaiterId::new(number).expect("not u32::MAX")
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_form_of_answer_is_made_once() {
     assert_eq!((made(4, "d"), made(4, "e")), ("d".into(), "e".into()));
 }
 
-/// Records whom it was told to wake. Numbers from 1000 on stand for another kind of waiter.
+/// Records every wake call. Waiters numbered 1000 or higher report that they were not woken.
 #[derive(Default)]
 struct Recorder(Mutex<Vec<(u32, u8)>>);
 
@@ -75,7 +75,7 @@ impl Waiters for Recorder {
     }
 }
 
-/// Announces all that is queued now.
+/// Dispatches all queued keys and returns the notified (waiter, tag) pairs.
 fn announce(queue: &AnnounceQueue, store: impl Fn(&GroupKey) -> Option<Md5>) -> Vec<(u32, u8)> {
     let told = Recorder::default();
     let mut run = std::pin::pin!(queue.run(|key| Standing::formal(store(key)), &told));
@@ -101,13 +101,15 @@ fn only_those_who_differ_are_told() {
     let claims = [old, new, ClientMd5::Empty, ClientMd5::Other, old];
     let ids: Vec<_> = (0_u8..)
         .zip(claims)
-        .map(|(n, claim)| index.listen(key(1), claim, n + 10, waiter(n.into())).expect("room"))
+        .map(|(n, claim)| {
+            index.listen(key(1), claim, n + 10, waiter(n.into())).expect("has capacity")
+        })
         .collect();
-    let other_key = index.listen(key(2), old, 0, waiter(9)).expect("room");
+    let other_key = index.listen(key(2), old, 0, waiter(9)).expect("has capacity");
     queue.queue(&key(1), now);
     assert_eq!(announce(&queue, |_| Some(md5("new"))), [(0, 10), (2, 12), (3, 13), (4, 14)]);
     queue.queue(&key(1), now);
-    // Those who were told claim nothing since, whatever there is now.
+    // Notified listeners have an unknown MD5, so any further change notifies them again.
     assert_eq!(announce(&queue, |_| None), [(0, 10), (1, 11), (2, 12), (3, 13), (4, 14)]);
     queue.queue(&key(3), now);
     assert_eq!((queue.queued(), announce(&queue, |_| None).len()), (0, 0));
@@ -121,7 +123,7 @@ fn only_those_who_differ_are_told() {
 #[tokio::test]
 async fn settled_means_that_all_were_told() {
     let (index, queue) = index_and_queue();
-    let _listener = index.listen(key(1), ClientMd5::Empty, 1, waiter(1)).expect("room");
+    let _listener = index.listen(key(1), ClientMd5::Empty, 1, waiter(1)).expect("has capacity");
     let told = Recorder::default();
     let run = queue.run(|_| Standing::formal(Some(md5("new"))), &told);
     let look = async {
@@ -142,16 +144,16 @@ fn the_queue_holds_each_watched_key_once() {
     let (index, queue) = index_and_queue();
     let now = Instant::now();
     let mut ids: Vec<_> = (0..100)
-        .map(|n| index.listen(key(n), ClientMd5::Empty, 0, waiter(0)).expect("room"))
+        .map(|n| index.listen(key(n), ClientMd5::Empty, 0, waiter(0)).expect("has capacity"))
         .collect();
     for round in 0..1_000 {
         (0..200).for_each(|n| queue.queue(&key((n + round) % 200), now));
     }
     assert_eq!(queue.queued(), 100);
-    // A key that nobody watches any more leaves the queue, and comes back unmarked.
+    // A key leaves the queue with its last listener, and is not dirty when watched again.
     index.unlisten(ids.pop().expect("100 of them"));
     assert_eq!(queue.queued(), 99);
-    ids.push(index.listen(key(99), ClientMd5::Empty, 0, waiter(0)).expect("room"));
+    ids.push(index.listen(key(99), ClientMd5::Empty, 0, waiter(0)).expect("has capacity"));
     assert_eq!(queue.queued(), 99);
     assert_eq!(announce(&queue, |_| Some(md5("x"))).len(), 99);
     assert_eq!((queue.queued(), queue.announced()), (0, 99));
@@ -161,7 +163,7 @@ fn the_queue_holds_each_watched_key_once() {
 fn there_and_back_again_tells_nobody() {
     let (index, queue) = index_and_queue();
     let claim = ClientMd5::Digest(md5("A"));
-    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("room");
+    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("has capacity");
     for _ in ["B", "A"] {
         queue.queue(&key(1), Instant::now());
     }
@@ -173,7 +175,7 @@ fn there_and_back_again_tells_nobody() {
 fn a_change_right_after_the_lookup_is_announced_again() {
     let (index, queue) = index_and_queue();
     let claim = ClientMd5::Digest(md5("A"));
-    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("room");
+    let _id = index.listen(key(1), claim, 0, waiter(1)).expect("has capacity");
     queue.queue(&key(1), Instant::now());
     let looks = Mutex::new(0);
     let told = announce(&queue, |of| {
@@ -193,7 +195,7 @@ fn a_new_state_queues_what_differs() {
     let (index, queue) = index_and_queue();
     for n in 0..1_000 {
         let number = u32::try_from(n).expect("small");
-        index.listen(key(n), ClientMd5::Empty, 0, waiter(number % 900)).expect("room");
+        index.listen(key(n), ClientMd5::Empty, 0, waiter(number % 900)).expect("has capacity");
     }
     let differs = |of: &GroupKey| of.data_id().ends_with('7');
     queue.queue_watched(Instant::now(), differs);
@@ -204,11 +206,11 @@ fn a_new_state_queues_what_differs() {
 
 #[test]
 fn a_change_between_the_steps_of_a_fan_out_is_seen() {
-    // The store turns to what the later half of the waiters has, while they are visited.
+    // During the fan-out, the store changes to the MD5 of the waiters that are visited last.
     let (index, queue) = index_and_queue();
     for number in 0..2_000 {
         let claim = ClientMd5::Digest(md5(if number < 1_000 { "last" } else { "first" }));
-        index.listen(key(1), claim, 0, waiter(number)).expect("room");
+        index.listen(key(1), claim, 0, waiter(number)).expect("has capacity");
     }
     queue.queue(&key(1), Instant::now());
     let looks = Mutex::new(0);
@@ -217,8 +219,8 @@ fn a_change_between_the_steps_of_a_fan_out_is_seen() {
         *looks += 1;
         Some(md5(if *looks <= 4 { "new" } else { "last" }))
     });
-    // Newest first: four steps of "first" against "new", the rest of them and all of "last"
-    // against "last".
+    // Listeners are visited newest first. Four steps compare "first" with "new". All remaining
+    // listeners are compared with "last".
     assert_eq!(told.len(), 1_000);
     assert!((1_000..2_000).all(|number| told.contains(&(number, 0))));
 }
@@ -229,7 +231,9 @@ fn listeners_may_leave_and_come_during_a_fan_out() {
     let state = Hashing::seeded();
     let listen = |shard: &mut Shard, number| {
         let claim = (ClientMd5::Empty, 0);
-        shard.listen(&state, state.hash_one(key(1)), key(1), claim, waiter(number)).expect("room")
+        shard
+            .listen(&state, state.hash_one(key(1)), key(1), claim, waiter(number))
+            .expect("has capacity")
     };
     let ids: Vec<u32> = (0..10).map(|number| listen(&mut shard, number)).collect();
     let mut told = Vec::new();
@@ -238,7 +242,8 @@ fn listeners_may_leave_and_come_during_a_fan_out() {
         told.push(waiter.number());
         false
     }));
-    // Next would be 6: it and its follower leave, and somebody new comes, maybe on their place.
+    // The cursor is at 6. Remove it and its successor, then add a listener that may reuse their
+    // slots.
     shard.unlisten(&state, ids[6]);
     shard.unlisten(&state, ids[5]);
     shard.unlisten(&state, ids[9]);
@@ -256,7 +261,7 @@ fn who_was_woken_claims_nothing_until_it_claims_again() {
     let state = Hashing::seeded();
     let hash = state.hash_one(key(1));
     let old = ClientMd5::Digest(md5("old"));
-    let id = shard.listen(&state, hash, key(1), (old, 7), waiter(1)).expect("room");
+    let id = shard.listen(&state, hash, key(1), (old, 7), waiter(1)).expect("has capacity");
     let announce = |shard: &mut Shard, content: &str, is_woken| {
         let mut told = Vec::new();
         shard.start_fan_out(hash, &key(1));
@@ -269,7 +274,8 @@ fn who_was_woken_claims_nothing_until_it_claims_again() {
     assert_eq!(announce(&mut shard, "old", true), []);
     assert_eq!(announce(&mut shard, "new", false), [(7, old)]);
     assert_eq!(announce(&mut shard, "new", true), [(7, old)]);
-    // Back to what it claimed: it may have read what was in between.
+    // The config reverts to the client's old MD5, but the client may have read the version in
+    // between.
     assert_eq!(announce(&mut shard, "old", true), [(7, ClientMd5::Other)]);
     shard.claim(id, old, 8);
     assert_eq!(announce(&mut shard, "old", true), []);
@@ -294,7 +300,7 @@ fn step(keys: usize) -> impl Strategy<Value = Step> {
     ]
 }
 
-/// 0: none, then digests; a claim of 3 equals nothing.
+/// Maps 0 to no config and other numbers to digests. As a client MD5, 3 matches nothing.
 fn state_of(number: u8) -> Option<Md5> {
     (number > 0).then(|| md5(&number.to_string()))
 }
@@ -309,12 +315,12 @@ fn claim_of(number: u8) -> ClientMd5 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
-    /// Against a plain list of (key, claim, waiter) and a set of changed keys.
+    /// Compares with a plain list of (key, MD5, waiter) and a set of changed keys.
     #[test]
     fn index_and_queue_act_like_a_list(steps in prop::collection::vec(step(12), 1..300)) {
         let (index, queue) = index_and_queue();
         let mut ids = Vec::new();
-        // Whose claim is `CLAIMS_NOTHING` was told, and has made no claim since.
+        // Marks a listener that was notified and has not sent an MD5 since.
         const CLAIMS_NOTHING: u8 = u8::MAX;
         let mut model: Vec<(usize, u8, u32, u8)> = Vec::new();
         let mut store = [0_u8; 12];
@@ -322,7 +328,7 @@ proptest! {
         for step in steps.into_iter().chain([Step::Announce]) {
             match step {
                 Step::Listen { key: k, claim, waiter: w } => {
-                    ids.push(index.listen(key(k), claim_of(claim), claim, waiter(w)).expect("room"));
+                    ids.push(index.listen(key(k), claim_of(claim), claim, waiter(w)).expect("has capacity"));
                     model.push((k, claim, w, claim));
                 }
                 Step::Unlisten(n) if !model.is_empty() => {
@@ -365,7 +371,7 @@ proptest! {
         }
     }
 
-    /// One shard with many keys, so that chains form and the table is rebuilt both ways.
+    /// Uses one shard with many keys, so that chains form and the table both grows and shrinks.
     #[test]
     fn a_crowded_shard_finds_its_keys(
         steps in prop::collection::vec((any::<u16>(), 0_u32..400), 1..3_000),
@@ -373,14 +379,14 @@ proptest! {
         let mut shard = Shard::new();
         let state = Hashing::seeded();
         let mut model: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
-        // Rather filling in the first half, rather emptying in the second.
+        // Mostly add in the first half, and mostly remove in the second.
         let half = steps.len() / 2;
         for (at, (dice, k)) in steps.into_iter().enumerate() {
             let filling = dice % 10 < if at < half { 8 } else { 2 };
             let hash = state.hash_one(key(k as usize));
             if filling {
                 let claim = (ClientMd5::Empty, 0);
-                let id = shard.listen(&state, hash, key(k as usize), claim, waiter(k)).expect("room");
+                let id = shard.listen(&state, hash, key(k as usize), claim, waiter(k)).expect("has capacity");
                 model.entry(k).or_default().push(id);
             } else if let Some((k, mut ids)) = model.pop_first() {
                 shard.unlisten(&state, ids.swap_remove(dice as usize % ids.len()));

@@ -1,4 +1,4 @@
-//! What is proposed for configurations, and how it is written.
+//! Config commands and their protobuf encoding.
 
 use bytes::Bytes;
 
@@ -7,14 +7,14 @@ use crate::key::GroupKey;
 use crate::wire::{self, RecordError, md5_from_wire};
 use crate::write::{Cause, ExpectedMd5, Presence, Writer, expected_from_wire, expected_to_wire};
 
-/// The descriptive fields of a configuration.
+/// The config metadata in a publish command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Describe {
-    /// `appName`; `None` keeps the stored one.
+    /// `appName`. `None` keeps the stored value.
     pub app: Option<String>,
-    /// `config_tags`; `None` keeps the stored ones, empty removes all.
+    /// `config_tags`. `None` keeps the stored tags, and an empty string removes them.
     pub tags: Option<String>,
-    /// `desc`; empty erases, as do the three below.
+    /// `desc`. An empty string clears the stored value, here and in the next three fields.
     pub description: String,
     /// `use`
     pub used_for: String,
@@ -24,30 +24,31 @@ pub struct Describe {
     pub schema: String,
     /// `encryptedDataKey`, empty when the content is not encrypted.
     pub encrypted_data_key: String,
-    /// Nobody said a type: a configuration that is there keeps its own. Level 7.
+    /// Whether an existing config keeps its content type, because the request specified none.
+    /// Requires level 7.
     pub keeps_type: bool,
 }
 
-/// Publishes one configuration: creates or replaces it.
+/// A command that creates or replaces one config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publish {
-    /// Which one.
+    /// The config to publish.
     pub key: GroupKey,
-    /// UTF-8 bytes, at most [`crate::content::MAX_CONTENT_UNITS`] UTF-16 units.
+    /// The UTF-8 content, at most [`crate::content::MAX_CONTENT_UNITS`] UTF-16 code units long.
     pub content: Bytes,
-    /// Of `content`, computed before proposing.
+    /// The MD5 of `content`, computed before proposing.
     pub md5: Md5,
-    /// Declared type, unless [`Describe::keeps_type`].
+    /// The content type. An existing config ignores it if [`Describe::keeps_type`] is set.
     pub content_type: ContentType,
-    /// Descriptive fields.
+    /// The config metadata.
     pub describe: Describe,
-    /// Who asked.
+    /// The author of the write.
     pub writer: Writer,
-    /// When set and the configuration exists, its md5 must be this one.
+    /// The compare-and-set MD5. Checked only if the config exists.
     pub expected: Option<ExpectedMd5>,
-    /// Whether it must exist.
+    /// Whether the config must or must not exist.
     pub presence: Presence,
-    /// Why.
+    /// The reason recorded in the history.
     pub cause: Cause,
 }
 
@@ -113,23 +114,23 @@ impl Publish {
     }
 }
 
-/// Removes one configuration; removing what is not there succeeds.
+/// A command that removes one config. Removing a missing config succeeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remove {
-    /// Which one.
+    /// The config to remove.
     pub key: GroupKey,
-    /// Who asked.
+    /// The author of the write.
     pub writer: Writer,
-    /// When set and the configuration exists, its md5 must be this one. Level 3.
+    /// The compare-and-set MD5. Checked only if the config exists. Requires level 3.
     pub expected: Option<ExpectedMd5>,
-    /// Whether it must exist.
+    /// Whether the config must exist.
     pub presence: Presence,
-    /// Why.
+    /// The reason recorded in the history.
     pub cause: Cause,
 }
 
 impl Remove {
-    /// Removes it, whatever it is.
+    /// Creates an unconditional removal.
     #[must_use]
     pub const fn new(key: GroupKey, writer: Writer) -> Self {
         Self { key, writer, expected: None, presence: Presence::Any, cause: Cause::Publish }
@@ -160,18 +161,18 @@ impl Remove {
     }
 }
 
-/// One part of an atomic change.
+/// One operation of an atomic multi-config change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "most are publishes")]
 pub enum ChangeItem {
-    /// Publish.
+    /// Publishes a config.
     Publish(Publish),
-    /// Remove.
+    /// Removes a config.
     Remove(Remove),
 }
 
 impl ChangeItem {
-    /// Of which configuration.
+    /// Returns the key of the target config.
     #[must_use]
     pub const fn key(&self) -> &GroupKey {
         match self {

@@ -1,4 +1,4 @@
-//! What is proposed for gray releases, and how it is written.
+//! Gray release commands and their protobuf encoding.
 
 use bytes::Bytes;
 
@@ -8,24 +8,24 @@ use crate::key::GroupKey;
 use crate::wire::{self, RecordError, md5_from_wire};
 use crate::write::{ExpectedMd5, Writer, expected_from_wire, expected_to_wire};
 
-/// Publishes a gray release: creates or replaces it.
+/// A command that creates or replaces a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublishGray {
-    /// Of which configuration, which need not exist.
+    /// The config's key. The config does not have to exist.
     pub key: GroupKey,
-    /// For whom; the release's name follows from it.
+    /// The rule that selects clients. It also determines the release's name.
     pub rule: Rule,
-    /// As of [`Publish`].
+    /// The UTF-8 content, with the same size limit as formal content.
     pub content: Bytes,
-    /// Of `content`.
+    /// The MD5 of `content`.
     pub md5: Md5,
-    /// `appName`; `None` keeps the stored one.
+    /// `appName`. `None` keeps the stored value.
     pub app: Option<String>,
     /// `encryptedDataKey`
     pub encrypted_data_key: String,
-    /// Who asked.
+    /// The author of the write.
     pub writer: Writer,
-    /// When set and the release exists, its md5 must be this one.
+    /// The compare-and-set MD5. Checked only if the gray release exists.
     pub expected: Option<ExpectedMd5>,
 }
 
@@ -53,7 +53,7 @@ impl PublishGray {
         Ok(Self {
             key: GroupKey::from_record(&publish.key)?,
             rule: rule_from_wire(publish.rule_kind, publish.expression.into_boxed_str())?,
-            // A slice would keep the whole entry alive.
+            // Copy the content: a slice would keep the entire log entry in memory.
             content: Bytes::copy_from_slice(&publish.content),
             md5: md5_from_wire(&publish.md5)?,
             app: publish.app,
@@ -64,14 +64,14 @@ impl PublishGray {
     }
 }
 
-/// Ends a gray release; ending what is not there succeeds.
+/// A command that removes a gray release. Removing a missing release succeeds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveGray {
-    /// Of which configuration.
+    /// The config's key.
     pub key: GroupKey,
-    /// `beta` or `tag_…`.
+    /// The release's name: `beta` or `tag_…`.
     pub name: String,
-    /// Who asked.
+    /// The author of the write.
     pub writer: Writer,
 }
 

@@ -1,4 +1,4 @@
-//! What time does: beats that stay away, records that went.
+//! Heartbeats, instance expiry, and tombstone cleanup.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -13,34 +13,35 @@ use super::{Contents, Published, Registration, Registry};
 use crate::naming::instance::{Instance, Metadata, Place};
 use crate::naming::key::{ClientId, ServiceKey};
 
-/// Records that went are kept for twice the time after which a silent instance is removed: by then
-/// no copy of an older registration is left.
+/// Tombstone retention: twice the default delete timeout, by which time no replica of an older
+/// registration remains.
 const GONE_KEPT: Duration = Duration::from_secs(60);
-/// How often an instance sends beats, in its metadata.
+/// The metadata key for an instance's heartbeat interval.
 const BEAT_INTERVAL: &str = "preserved.heart.beat.interval";
-/// A client of a node that has been silent for so long belongs to the node that hears its next beat.
+/// Once a client's owner has been unreachable this long, the node that receives its next heartbeat
+/// takes it over.
 const TAKEOVER: Duration = Duration::from_secs(10);
-/// While instances are not to expire, their beats are looked at again after this.
+/// Delay before heartbeats are checked again while expiry is disabled.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// What is known of an instance that sent a beat.
+/// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beat {
-    /// Its record took it, here or at its node. When it said how often it sends beats: in
-    /// milliseconds.
+    /// The heartbeat was recorded or queued for the owner. Contains the instance's heartbeat
+    /// interval in milliseconds, if set.
     Taken(Option<u64>),
-    /// Nobody registered it.
+    /// The instance is not registered.
     Unknown,
 }
 
-/// How long an instance may be silent.
+/// The heartbeat timeouts of an instance.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    /// Whether it still counts as healthy.
+    /// Whether the instance is currently marked healthy.
     is_healthy: bool,
     unhealthy: Duration,
     removed: Duration,
-    /// It says that it sends no beats, and is not to expire.
+    /// Whether the instance's `enableClientBeat` metadata exempts it from expiry.
     is_left_alone: bool,
 }
 
@@ -58,23 +59,24 @@ impl Limits {
 }
 
 impl Limits {
-    /// After a longer silence it goes.
+    /// Returns the time without a heartbeat after which the instance is removed.
     pub(super) const fn longest_silence(&self) -> Duration {
         if self.is_left_alone { Duration::MAX } else { self.removed }
     }
 }
 
-/// How long after its last beat a record is looked at.
+/// Returns the delay from a record's last heartbeat to its next expiry check.
 pub(super) fn first_look(limits: &[Limits]) -> Duration {
     let look = |limits: &Limits| match limits.is_healthy {
         true => limits.removed.min(limits.unhealthy),
         false => limits.removed,
     };
-    // Silent for longer than the limit, not for as long.
+    // Expiry requires the idle time to exceed the timeout, not to equal it.
     limits.iter().map(look).min().unwrap_or(PAUSE) + Duration::from_millis(1)
 }
 
-/// Instances after a silence: what is left, and whether anything changed.
+/// Applies the timeouts after `idle` without a heartbeat. Returns the remaining instances, or
+/// `None` if nothing changed.
 fn after(instances: &[Instance], limits: &[Limits], idle: Duration) -> Option<Vec<Instance>> {
     let mut left = Vec::new();
     let mut is_changed = false;
@@ -95,7 +97,7 @@ fn after(instances: &[Instance], limits: &[Limits], idle: Duration) -> Option<Ve
 }
 
 impl Contents {
-    /// The metadata that counts for an instance.
+    /// Returns an instance's effective metadata, including any override.
     fn metadata<'a>(&self, service: &ServiceKey, instance: &'a Instance) -> Cow<'a, Metadata> {
         let said = self.said.as_ref().and_then(|said| said.0(service, instance));
         said.map_or(Cow::Borrowed(&instance.metadata), Cow::Owned)
@@ -105,7 +107,7 @@ impl Contents {
         instances.iter().map(|it| Limits::of(it, &self.metadata(service, it))).collect()
     }
 
-    /// One of this node's records, and its last sign of life.
+    /// Returns one of this node's records and the time of its last heartbeat.
     fn own_record(&mut self, version: u64) -> Option<(Arc<Registration>, &mut Instant)> {
         let record = Arc::clone(self.sets.get(&self.me)?.get(version)?);
         let records = &mut self.services.get_mut(&record.service)?.records;
@@ -113,7 +115,7 @@ impl Contents {
         Some((record, &mut held.beat))
     }
 
-    /// A sign of life for one of this node's records.
+    /// Records a heartbeat for one of this node's records.
     pub(super) fn beat_own(&mut self, version: u64, now: Instant) {
         let Some((record, beat)) = self.own_record(version) else { return };
         *beat = now;
@@ -126,7 +128,7 @@ impl Contents {
         self.write_own(service, client, Published::Live(well), *stamp, now);
     }
 
-    /// Looks at one of this node's records whose beat may be late.
+    /// Checks one of this node's records for a missed heartbeat.
     fn look(&mut self, version: u64, now: Instant) {
         let Some((record, beat)) = self.own_record(version) else { return };
         let (beat, Registration { service, client, stamp, published, .. }) = (*beat, &*record);
@@ -138,7 +140,8 @@ impl Contents {
             return;
         };
         if self.newest(service, client).is_some_and(|(set, _)| set != self.me) {
-            // The client is with another node: nothing is taken back, so no place is named.
+            // The client moved to another node. Write a tombstone without addresses, so that it
+            // deregisters nothing.
             self.write_own(service, client, Published::Gone(Box::default()), 0, now);
             return;
         }
@@ -151,7 +154,7 @@ impl Contents {
         self.write_own(service, client, published, *stamp, if is_gone { now } else { beat });
     }
 
-    /// The newest registration at a place by a client of a node that is silent.
+    /// Returns the timestamp of the newest registration at `place` that an unreachable node owns.
     pub(super) fn left_behind(&self, service: &ServiceKey, place: &Place) -> Option<u64> {
         let records = &self.services.get(service)?.records;
         let silent = records.iter().filter(|((_, set), _)| self.is_silent(*set));
@@ -164,8 +167,8 @@ impl Contents {
 }
 
 impl Registry {
-    /// A beat that came to this node. Those for other nodes' records are sent on by
-    /// [`Registry::beats_for`].
+    /// Handles a heartbeat received by this node. Heartbeats for other nodes' records are queued
+    /// for [`Registry::beats_for`].
     pub fn beat(&self, service: &ServiceKey, client: &ClientId, now: Instant) -> Beat {
         let mut contents = self.contents.write();
         let Some((set, record)) = contents.newest(service, client) else { return Beat::Unknown };
@@ -195,7 +198,8 @@ impl Registry {
         Beat::Taken(interval)
     }
 
-    /// Operators said something else of an instance that sends beats: its time-outs may be shorter.
+    /// Reschedules a heartbeat instance's expiry check after its metadata override changed, since
+    /// its timeouts may now be shorter.
     pub fn reconsider(&self, service: &ServiceKey, ip: &str, port: u16) {
         let client = ClientId::of_address(ip, port);
         self.write(|contents| {
@@ -204,14 +208,14 @@ impl Registry {
             let Published::Live(instances) = record.published.clone() else { return };
             let (version, stamp) = (record.version, record.stamp);
             if let Some((_, beat)) = contents.own_record(version) {
-                // As a new record it is looked at anew, and the old one no more.
+                // Writing a new record schedules a new check and cancels the old one.
                 let beat = *beat;
                 contents.write_own(service, &client, Published::Live(instances), stamp, beat);
             }
         });
     }
 
-    /// Takes the beats that came here for another node's records.
+    /// Returns and clears the heartbeats queued for another node's records.
     pub fn beats_for(&self, set: SetId) -> Vec<u64> {
         if !self.read().beats.contains_key(&set) {
             return Vec::new();
@@ -219,7 +223,7 @@ impl Registry {
         self.contents.write().beats.remove(&set).into_iter().flatten().collect()
     }
 
-    /// Beats for this node's records that came to another one.
+    /// Applies heartbeats that another node forwarded for this node's records.
     pub fn take_beats(&self, set: SetId, versions: &[u64], now: Instant) {
         if versions.is_empty() {
             return;
@@ -231,12 +235,13 @@ impl Registry {
         });
     }
 
-    /// Whether silent instances are marked and removed: they are, unless somebody switches it off.
+    /// Enables or disables instance expiry, which is enabled by default.
     pub fn expire(&self, expires: bool) {
         self.expires.store(expires, Ordering::Relaxed);
     }
 
-    /// This process was stopped for so long: the beats of that time may still wait to be read.
+    /// Extends the heartbeat deadlines after this process was paused for `stopped`. Heartbeats sent
+    /// during the pause may still be unread.
     pub fn excuse(&self, stopped: Duration, now: Instant) {
         let mut contents = self.contents.write();
         let me = contents.me;
@@ -249,8 +254,8 @@ impl Registry {
         }
     }
 
-    /// Marks and removes instances whose beats stay away, and forgets what went long ago. To be
-    /// called about once a second.
+    /// Marks or removes instances that missed their heartbeats, and purges old tombstones. Call it
+    /// about once per second.
     pub fn look(&self, now: Instant) {
         let expires = self.expires.load(Ordering::Relaxed);
         self.write(|contents| {
@@ -284,7 +289,7 @@ impl Contents {
         matches!(upkeep, Some(Upkeep::Silent(since)) if now >= since + time)
     }
 
-    /// Makes a client this node's that was a silent one's and has sent a beat here.
+    /// Takes ownership of an unreachable node's client that sent a heartbeat to this node.
     fn take_over(&mut self, service: &ServiceKey, client: &ClientId, now: Instant) {
         let Some((_, record)) = self.newest(service, client) else { return };
         let Published::Live(instances) = &record.published else { return };

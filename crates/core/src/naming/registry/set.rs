@@ -1,7 +1,7 @@
-//! The records of one node, numbered by version, and how copies of them keep up.
+//! One node's versioned records, and their replication by deltas.
 //!
-//! A copy asks for what came after the version it has. Each record is sent once with its newest
-//! version; a sum over all versions (the digest) tells whether both have the same records.
+//! A replica requests the changes after the version that it has. Each record is sent once, at its
+//! newest version. A digest over all versions shows whether both sides have the same records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,60 +12,60 @@ use tokio::time::{Instant, timeout};
 
 use super::{Contents, Published, Registration, Registry, Written};
 
-/// Records in one delta: some 500 KB.
+/// Maximum records per delta, about 500 KB.
 const DELTA_RECORDS: usize = 2000;
-/// Instances after which a delta ends: one record may have many.
+/// Instance count at which a delta ends. One record can have many instances.
 const DELTA_INSTANCES: usize = 2000;
-/// Bytes of their texts after which it ends: a message between nodes has 64 MiB at most.
+/// String bytes at which a delta ends. Peer messages are limited to 64 MiB.
 const DELTA_TEXT_BYTES: usize = 4 << 20;
 
-/// A node's set since one of its starts.
+/// The ID of a record set. Each incarnation of a node has its own set.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct SetId {
-    /// Whose.
+    /// The ID of the owning node.
     pub node: u64,
-    /// Which start of it: grows.
+    /// The node's incarnation, which increases with each start.
     pub epoch: u64,
 }
 
 impl SetId {
-    /// Before all others.
+    /// Sorts before all other IDs.
     pub(super) const FIRST: Self = Self { node: 0, epoch: 0 };
 }
 
-/// How a set is kept up.
+/// The sync state of a record set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Upkeep {
-    /// By this node.
+    /// This node owns the set.
     Own,
-    /// By its node, which answers.
+    /// The set is synced from its owner, which is reachable.
     Live,
-    /// By nobody, since then.
+    /// The set has been orphaned since this time: its owner is unreachable or has restarted.
     Silent(Instant),
 }
 
-/// See the module.
+/// The records of one node incarnation, by version.
 #[derive(Debug)]
 pub(super) struct Set {
     pub(super) upkeep: Upkeep,
     version: u64,
     by_version: BTreeMap<u64, Arc<Registration>>,
-    /// The versions of records that went.
+    /// The versions of the tombstones.
     gone: BTreeSet<u64>,
     digest: u64,
-    /// Up to this version records that went are forgotten.
+    /// Tombstones up to this version have been purged.
     purged: u64,
-    /// Whether records are missing here that its node may still have.
+    /// Whether this replica lacks records that the owner may still have.
     is_partial: bool,
-    /// Whether the last delta left nothing out.
+    /// Whether the replica was complete after the last delta.
     is_whole: bool,
-    /// The versions that came of a whole set that is still being fetched.
+    /// The versions received so far during a full sync.
     fetched: Option<BTreeSet<u64>>,
 }
 
-/// A version's share of the digest.
+/// Returns a version's contribution to the digest.
 const fn share(version: u64) -> u64 {
     let mixed = (version ^ (version >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -96,7 +96,7 @@ impl Set {
         self.version
     }
 
-    /// Records, those that went among them.
+    /// Returns the number of records, including tombstones.
     pub(super) fn len(&self) -> usize {
         self.by_version.len()
     }
@@ -105,22 +105,22 @@ impl Set {
         self.by_version.get(&version)
     }
 
-    /// In the order of their versions.
+    /// Iterates over the records in version order.
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Registration>> {
         self.by_version.values()
     }
 
-    /// The first record after a version.
+    /// Returns the first record after `version`.
     pub(super) fn after(&self, version: u64) -> Option<&Arc<Registration>> {
         self.by_version.range(version + 1..).next().map(|(_, record)| record)
     }
 
-    /// Records that went.
+    /// Iterates over the tombstones.
     pub(super) fn gone(&self) -> impl Iterator<Item = &Arc<Registration>> {
         self.gone.iter().filter_map(|version| self.by_version.get(version))
     }
 
-    /// The oldest record that went.
+    /// Returns the version of the oldest tombstone.
     pub(super) fn first_gone(&self) -> Option<u64> {
         self.gone.first().copied()
     }
@@ -144,7 +144,7 @@ impl Set {
         Some(record)
     }
 
-    /// What is missing here was dropped: the set has to come anew before it is believed.
+    /// Marks the replica as incomplete, which forces a full sync.
     pub(super) const fn misses_some(&mut self) {
         self.is_partial = true;
     }
@@ -156,26 +156,26 @@ impl Set {
     }
 }
 
-/// A part of a set.
+/// A range of changes to a record set.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Delta {
-    /// Whose.
+    /// The set that the changes belong to.
     pub set: SetId,
-    /// It follows this version; 0: the set begins here.
+    /// The version after which the delta starts. 0 starts a full sync.
     pub(super) since: u64,
-    /// And leads to this one.
+    /// The last version that the delta covers.
     pub(super) upto: u64,
-    /// Of the whole set.
+    /// The set's current version.
     pub(super) version: u64,
     pub(super) purged: u64,
     pub(super) records: Vec<Arc<Registration>>,
-    /// Of the whole set, when this is the last part.
+    /// The digest of the entire set. Present only in the last delta of a sync.
     pub(super) digest: Option<u64>,
     pub(super) clock_us: u64,
 }
 
 impl Delta {
-    /// Where the next part begins; `None` after the last.
+    /// Returns the version after which the next delta starts, or `None` if this is the last.
     #[must_use]
     pub fn upto(&self) -> Option<u64> {
         if self.digest.is_none() { Some(self.upto) } else { None }
@@ -185,7 +185,7 @@ impl Delta {
 impl Contents {
     fn delta(&self, id: SetId, since: u64) -> Option<Delta> {
         let set = self.sets.get(&id)?;
-        // An older copy may have records of which nothing is known any more: its digest tells.
+        // An old replica may hold records whose tombstones were purged. The digest detects that.
         let since = if since > set.version { 0 } else { since };
         let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
         let mut is_last = true;
@@ -217,7 +217,7 @@ impl Contents {
         })
     }
 
-    /// Whether another node may have records that are not here.
+    /// Returns whether another node may have records that this node lacks.
     pub(super) fn misses_some(&self) -> bool {
         self.sets.values().any(|set| match set.upkeep {
             Upkeep::Own => false,
@@ -226,7 +226,7 @@ impl Contents {
         })
     }
 
-    /// A node has started anew: nobody keeps up what it had before.
+    /// Marks the sets of a node's earlier incarnations as orphaned.
     fn end_older(&mut self, id: SetId, now: Instant) {
         let is_older = |(held, set): (&SetId, &Set)| {
             let is_older = held.node == id.node && held.epoch < id.epoch;
@@ -236,7 +236,7 @@ impl Contents {
         self.fall_silent(&fell, now);
     }
 
-    /// A newer set of the same node, or one that was silent, takes up.
+    /// Marks a new or previously orphaned set as live.
     fn open(&mut self, id: SetId, now: Instant) {
         self.end_older(id, now);
         let set = self.sets.entry(id).or_insert_with(|| Set::new(Upkeep::Live));
@@ -256,7 +256,7 @@ impl Contents {
             set.fetched = Some(BTreeSet::new());
             set.is_partial = false;
         } else if since > set.version || upto < set.version {
-            // Of two answers that were under way the older one came last, or one between is missing.
+            // The delta is out of order: either it is stale or an earlier one is missing.
             return false;
         }
         for record in records {
@@ -281,7 +281,7 @@ impl Contents {
         self.purge(id, purged);
         let Some(set) = self.sets.get_mut(&id) else { return false };
         if set.digest != digest {
-            // It comes anew: this one has more or less than it should.
+            // The replica has diverged, so force a full sync.
             set.misses_some();
         }
         set.is_whole = set.digest == digest;
@@ -291,8 +291,8 @@ impl Contents {
     fn take_record(&mut self, id: SetId, record: &Arc<Registration>, now: Instant) {
         let Registration { service, client, stamp, published, .. } = &**record;
         let mine = self.put(id, Arc::clone(record), now);
-        // A newer registration elsewhere wins wherever it is known. Who does not know it yet still needs this
-        // one's, which goes when its beats have stayed away.
+        // A newer registration on another node wins wherever it is known. Keep this node's record
+        // for peers that have not received the newer one; it expires when heartbeats stop.
         let is_taken_back = mine.is_some_and(|mine| match published {
             Published::Live(_) => false,
             Published::Gone(places) => {
@@ -301,12 +301,12 @@ impl Contents {
             }
         });
         if is_taken_back {
-            // It was done at another node, which has named the places.
+            // The other node's tombstone already lists the addresses.
             self.write_own(service, client, Published::Gone(Box::default()), 0, now);
         }
     }
 
-    /// Forgets records that went, up to a version.
+    /// Purges the tombstones up to version `upto`.
     pub(super) fn purge(&mut self, id: SetId, upto: u64) {
         let Some(set) = self.sets.get_mut(&id) else { return };
         set.purge_to(upto);
@@ -316,8 +316,8 @@ impl Contents {
 }
 
 impl Registry {
-    /// What a copy of this node's own set is missing: at once, or when something comes, or nothing
-    /// after `patience`.
+    /// Returns the changes to this node's own set after `known`. If there are none, waits up to
+    /// `patience` and may return an empty delta.
     pub async fn news_for(&self, known: Written, patience: Duration) -> Option<Delta> {
         let me = self.me();
         let since = if known.set == me { known.version } else { 0 };
@@ -329,19 +329,19 @@ impl Registry {
         let mut news = std::pin::pin!(news);
         news.as_mut().enable();
         if is_current() {
-            // An answer without records says that this node is there.
+            // An empty delta tells the peer that this node is alive.
             drop(timeout(patience, news).await);
         }
         self.read().delta(me, since)
     }
 
-    /// A part of any set that this node knows.
+    /// Returns the delta after version `since` for any known set.
     #[must_use]
     pub fn part_of(&self, set: SetId, since: u64) -> Option<Delta> {
         self.read().delta(set, since)
     }
 
-    /// All sets in all their parts, this node's own among them.
+    /// Returns all known sets as deltas, including this node's own.
     #[must_use]
     pub fn parts(&self) -> Vec<Delta> {
         let ids: Vec<_> = self.read().sets.keys().copied().collect();
@@ -356,8 +356,8 @@ impl Registry {
         parts
     }
 
-    /// Takes a delta in. True when this node's copy is complete now; where the next one must begin
-    /// is [`Registry::known_of`].
+    /// Applies a delta. Returns true if the replica is now complete. [`Registry::known_of`] returns
+    /// the start of the next delta.
     pub fn take(&self, delta: Delta, now: Instant) -> bool {
         self.write(|contents| {
             contents.open(delta.set, now);
@@ -365,8 +365,7 @@ impl Registry {
         })
     }
 
-    /// Takes in what was known of a set that nobody keeps up any more, if it is newer than what is
-    /// known here.
+    /// Applies a delta of an orphaned set, unless the local replica is live or at least as new.
     pub fn remember(&self, delta: Delta, silent_since: Instant) {
         self.write(|contents| {
             let id = delta.set;
@@ -385,7 +384,7 @@ impl Registry {
         });
     }
 
-    /// How far this node's copy of another's newest set is: what to ask for more with.
+    /// Returns the version from which to request the next delta of a node's newest set.
     #[must_use]
     pub fn known_of(&self, node: u64) -> Written {
         let contents = self.read();
@@ -397,7 +396,7 @@ impl Registry {
         })
     }
 
-    /// The sets of nodes that are no members any more are silent.
+    /// Marks the sets of all nodes outside `members` as orphaned.
     pub fn keep_only(&self, members: &[u64], now: Instant) {
         let others: Vec<u64> = self
             .known_sets()
@@ -408,7 +407,7 @@ impl Registry {
         others.into_iter().for_each(|node| self.fell_silent(node, now));
     }
 
-    /// Whether a node answers, or is this one.
+    /// Returns whether `node` is this node or has a live set.
     #[must_use]
     pub fn is_kept(&self, node: u64) -> bool {
         let contents = self.read();
@@ -416,7 +415,7 @@ impl Registry {
         of_node.into_iter().any(|(_, set)| !matches!(set.upkeep, Upkeep::Silent(_)))
     }
 
-    /// Whether there is a whole copy of each node's set.
+    /// Returns whether this node has a complete, live replica of the set of each of `nodes`.
     #[must_use]
     pub fn has_all(&self, nodes: &[u64]) -> bool {
         let contents = self.read();
@@ -431,12 +430,13 @@ impl Registry {
         nodes.iter().all(is_whole)
     }
 
-    /// Another node says what its own set is: those that it had before have ended.
+    /// Records a peer's current set ID, and marks the peer's earlier sets as orphaned.
     pub fn meet(&self, other: SetId, now: Instant) {
         self.write(|contents| contents.end_older(other, now));
     }
 
-    /// The sets that this node knows beside its own, and since when each is silent.
+    /// Returns all sets except this node's own, each with the time at which it was orphaned, if it
+    /// was.
     #[must_use]
     pub fn known_sets(&self) -> Vec<(SetId, Option<Instant>)> {
         let contents = self.read();

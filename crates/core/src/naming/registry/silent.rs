@@ -1,8 +1,8 @@
-//! What becomes of the instances of nodes that fell silent: most go after a while, some are held back,
-//! for their services would lose too much with them.
+//! Cleanup of orphaned instances, whose owner node is unreachable. Most are removed after a grace
+//! period. Mass-removal protection retains them longer if a service would lose too many instances.
 //!
-//! A node may leave very many behind, and registrations wait while the registry is locked. So they are
-//! looked at in parts, and again only when their service changed or their time is over.
+//! A node can leave many records behind, and registrations wait for the registry lock. The sweep
+//! therefore runs in batches, and revisits a service only when it changes or a deadline passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,40 +15,41 @@ use super::{Contents, Held, Published, Registration, Registry};
 use crate::naming::instance::Place;
 use crate::naming::key::{ClientId, ServiceKey};
 
-/// Records that are looked at under one lock: about a millisecond.
+/// Records swept per lock acquisition, about one millisecond of work.
 const PART_RECORDS: usize = 1000;
 
-/// What becomes of instances whose node fell silent.
+/// The policy for removing the instances of an unreachable node.
 #[derive(Debug, Clone, Copy)]
 pub struct Patience {
-    /// They go after this,
+    /// The grace period before orphaned instances are removed.
     pub grace: Duration,
-    /// unless their clients send no beats and they are more than this share of their service, in
-    /// percent:
+    /// Connection-based instances are retained beyond the grace period if they exceed this
+    /// percentage of their service.
     pub held_back_percent: usize,
-    /// then they go after this.
+    /// The time after which all orphaned instances are removed, including retained ones.
     pub longest: Duration,
 }
 
-/// What a service still has of a silent set.
+/// The instances that a service still has in an orphaned set.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Remains {
-    /// Instances that are held back.
+    /// The number of instances retained by mass-removal protection.
     held_back: usize,
-    /// When clients that send beats have been silent for longer than they said.
+    /// The earliest delete timeout among the heartbeat clients, measured from when the set was
+    /// orphaned.
     due: Option<Duration>,
 }
 
-/// How far the records of a silent set were looked at.
+/// The progress of the sweep over one orphaned set.
 #[derive(Debug, Default)]
 pub(super) struct Left {
-    /// Each service with a record up to this version was looked at,
+    /// Every service with a record up to this version has been swept.
     upto: u64,
-    /// and still has these,
+    /// The swept services that still have instances in the set.
     kept: BTreeMap<ServiceKey, Remains>,
-    /// some of which changed since.
+    /// The services in `kept` that changed since they were swept.
     changed: BTreeSet<ServiceKey>,
-    /// By [`Remains::due`].
+    /// The services in `kept`, ordered by [`Remains::due`].
     due: BTreeSet<(Duration, ServiceKey)>,
     held_back: usize,
 }
@@ -75,7 +76,7 @@ impl Left {
         self.kept.insert(service, kept);
     }
 
-    /// A service that was looked at and has to be looked at again.
+    /// Returns a service that must be swept again.
     fn next(&self, silent: Duration, is_over: bool) -> Option<ServiceKey> {
         let due = self.due.first().filter(|(due, _)| *due < silent).map(|(_, service)| service);
         let over = || self.kept.keys().next().filter(|_| is_over);
@@ -89,7 +90,8 @@ impl Contents {
         matches!(upkeep, Some(Upkeep::Silent(_)))
     }
 
-    /// A node's set is kept up, or is not any more: what counts at each place may be another's.
+    /// Sets the sync state of a set. This can change the winning record at any address, so all
+    /// sweeps restart.
     pub(super) fn stand(&mut self, id: SetId, upkeep: Upkeep) {
         if let Some(set) = self.sets.get_mut(&id)
             && set.upkeep != upkeep
@@ -99,9 +101,9 @@ impl Contents {
         }
     }
 
-    /// Lets go of a part of what a silent set left. True when there is more to look at.
+    /// Sweeps one batch of an orphaned set. Returns true if work remains.
     fn let_go(&mut self, id: SetId, silent: Duration, patience: &Patience) -> bool {
-        // It may have come back between two parts.
+        // The owner may have become reachable between two batches.
         if !self.is_silent(id) {
             return false;
         }
@@ -140,7 +142,7 @@ impl Contents {
         true
     }
 
-    /// Lets go of what a service still has of a silent set, or says what it keeps.
+    /// Removes a service's expired records from an orphaned set, and returns what remains.
     fn look_at_left(
         &mut self,
         service: &ServiceKey,
@@ -156,7 +158,8 @@ impl Contents {
         let is_over = silent >= patience.longest;
         let mut kept = Remains::default();
         for record in beating {
-            // It could have sent them to any node, unless it sends them rarely or never.
+            // The client could have sent heartbeats to any node, so only its own delete timeout
+            // applies.
             let longest = self.longest_silence(&record);
             if is_over || silent > longest {
                 self.drop_for_good(id, record.version);
@@ -176,14 +179,14 @@ impl Contents {
         (kept != Remains::default()).then_some(kept)
     }
 
-    /// How long somebody said that these instances may be silent.
+    /// Returns the longest delete timeout among the record's instances.
     fn longest_silence(&self, record: &Registration) -> Duration {
         let Published::Live(instances) = &record.published else { return Duration::ZERO };
         let limits = self.limits(&record.service, instances);
         limits.iter().map(Limits::longest_silence).max().unwrap_or_default()
     }
 
-    /// Forgets a part of a set of which only marks are left. True when there is more.
+    /// Drops one batch of a set that has only tombstones left. Returns true if work remains.
     fn forget_set(&mut self, id: SetId) -> bool {
         let rest = self.sets.get(&id).into_iter().flat_map(|set| set.all());
         let rest: Vec<u64> = rest.take(PART_RECORDS).map(|record| record.version).collect();
@@ -198,7 +201,7 @@ impl Contents {
 }
 
 impl Registry {
-    /// A node does not answer any more.
+    /// Marks a node as unreachable, which orphans its live sets.
     pub fn fell_silent(&self, node: u64, now: Instant) {
         self.write(|contents| {
             let live = |(id, set): (&SetId, &Set)| {
@@ -209,8 +212,7 @@ impl Registry {
         });
     }
 
-    /// Lets go of what was silent for too long. Gives how many instances are held back although
-    /// their node is gone.
+    /// Removes expired orphaned instances. Returns the number that mass-removal protection retains.
     pub fn tend_silent(&self, now: Instant, patience: &Patience) -> usize {
         let mut held_back = 0;
         for (id, since) in self.known_sets() {
@@ -224,7 +226,7 @@ impl Registry {
 }
 
 impl Contents {
-    /// Drops a record of a silent set. Should its node return, all of the set comes anew.
+    /// Drops a record of an orphaned set. If the owner returns, the set needs a full sync.
     fn drop_for_good(&mut self, id: SetId, version: u64) {
         self.drop_version(id, version);
         if let Some(set) = self.sets.get_mut(&id) {
@@ -232,7 +234,7 @@ impl Contents {
         }
     }
 
-    /// Nobody vouches for the records of these sets any more: those that were taken back elsewhere go.
+    /// Marks these sets as orphaned, and drops their records that were deregistered on other nodes.
     pub(super) fn fall_silent(&mut self, ids: &[SetId], since: Instant) {
         if ids.is_empty() {
             return;
@@ -243,8 +245,8 @@ impl Contents {
         services.iter().for_each(|service| self.prune(service));
     }
 
-    /// Drops the records of silent nodes that were taken back at another one: the mark of that is
-    /// not kept for as long as they may be.
+    /// Drops a service's orphaned records that a tombstone overrides. The records could otherwise
+    /// outlive the tombstone and reappear.
     pub(super) fn prune(&mut self, service: &ServiceKey) {
         if !self.sets.values().any(|set| matches!(set.upkeep, Upkeep::Silent(_))) {
             return;

@@ -1,4 +1,4 @@
-//! Registries of several nodes that exchange deltas by hand.
+//! Tests of several registries that exchange deltas without a network.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn instance(port: u16) -> Instance {
     }
 }
 
-/// Some nodes, and one clock.
+/// Several nodes that share a simulated clock.
 struct World {
     nodes: Vec<Registry>,
     start: Instant,
@@ -53,7 +53,7 @@ impl World {
         }
     }
 
-    /// Registers an instance that sends beats.
+    /// Registers a heartbeat instance.
     fn register(&self, node: usize, name: &str, port: u16) {
         let client = ClientId::of_address("1.1.1.1", port);
         self.nodes[node].register(&service(name), &client, [instance(port)].into(), self.now);
@@ -68,7 +68,7 @@ impl World {
         self.nodes[node].beat(&service(name), &ClientId::of_address("1.1.1.1", port), self.now)
     }
 
-    /// One node asks another until it has all, and brings the beats that it took for it.
+    /// Fully syncs node `to` from node `from`, and forwards the heartbeats queued for `from`.
     fn pull(&self, to: usize, from: usize) {
         let (to, from) = (&self.nodes[to], &self.nodes[from]);
         let me = from.me();
@@ -83,11 +83,11 @@ impl World {
                 return;
             }
         }
-        panic!("a copy never becomes complete");
+        panic!("the replica never became complete");
     }
 
     fn pull_all(&self) {
-        // What one drops because of another's word must reach all.
+        // A second round propagates the tombstones written in response to the first.
         for _ in 0..2 {
             for to in 0..self.nodes.len() {
                 (0..self.nodes.len()).filter(|from| *from != to).for_each(|it| self.pull(to, it));
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// Ports of a service as a node sees it, unhealthy ones negative.
+    /// Returns the ports of a service as seen by a node, negated for unhealthy instances.
     fn seen(&self, node: usize, name: &str) -> Vec<i32> {
         let seen = self.nodes[node].seen(&service(name)).instances.into_iter();
         seen.map(|it| if it.healthy { i32::from(it.port) } else { -i32::from(it.port) }).collect()
@@ -116,7 +116,7 @@ async fn a_silent_instance_is_unhealthy_then_gone_everywhere() {
     assert_eq!(world.seen(1, "s"), [80, 81]);
     for _ in 0..4 {
         world.pass(5);
-        assert_eq!(world.beat(1, "s", 81), Beat::Taken(None), "by another node");
+        assert_eq!(world.beat(1, "s", 81), Beat::Taken(None), "a non-owner accepts the heartbeat");
         world.pull_all();
     }
     assert_eq!((world.seen(0, "s"), world.seen(1, "s")), (vec![-80, 81], vec![-80, 81]));
@@ -128,7 +128,7 @@ async fn a_silent_instance_is_unhealthy_then_gone_everywhere() {
     assert_eq!(world.beat(1, "s", 80), Beat::Unknown);
     world.pass(61);
     world.pull_all();
-    assert!(world.nodes.iter().all(|node| node.counts().records == 0), "nothing is kept for ever");
+    assert!(world.nodes.iter().all(|node| node.counts().records == 0), "tombstones must be purged");
 }
 
 #[tokio::test]
@@ -138,7 +138,7 @@ async fn a_service_is_gone_also_where_its_removal_is_heard_of_before_its_last_in
     world.pull_all();
     world.deregister(0, "s", 80);
     world.nodes[1].remove_service(&service("s"));
-    assert_eq!(world.nodes[1].services(None), [service("s")], "it has an instance there");
+    assert_eq!(world.nodes[1].services(None), [service("s")], "the node still sees an instance");
     world.pull_all();
     assert_eq!(world.nodes[1].services(None), []);
     assert!(!world.nodes[1].seen(&service("s")).is_known);
@@ -147,7 +147,7 @@ async fn a_service_is_gone_also_where_its_removal_is_heard_of_before_its_last_in
     assert_eq!(world.nodes[1].services(None), [service("s")]);
 }
 
-/// Two questions may be under way to one node.
+/// Two sync requests to one node can be in flight at once.
 #[tokio::test]
 async fn what_is_newer_counts_also_when_a_part_of_it_came_meanwhile() {
     let world = World::new(2);
@@ -163,7 +163,7 @@ async fn what_is_newer_counts_also_when_a_part_of_it_came_meanwhile() {
     assert!(to.take(first.clone(), world.now));
     assert!(to.take(second, world.now));
     assert_eq!(world.seen(1, "s"), [80, 81, 82]);
-    assert!(!to.take(first, world.now), "older than what is here");
+    assert!(!to.take(first, world.now), "a stale delta is ignored");
     assert_eq!(world.seen(1, "s"), [80, 81, 82]);
 }
 
@@ -177,9 +177,9 @@ async fn who_was_taken_over_and_deregistered_stays_away() {
     for node in [1, 2] {
         world.nodes[node].fell_silent(1, world.now);
     }
-    assert_eq!(world.beat(1, "s", 80), Beat::Taken(None), "for the silent node");
+    assert_eq!(world.beat(1, "s", 80), Beat::Taken(None), "queued for the unreachable owner");
     world.now += Duration::from_secs(10);
-    // Both hear of them before they hear of each other.
+    // Both nodes receive the heartbeats before they sync with each other.
     for (node, port) in [(1, 80), (1, 81), (2, 80), (2, 81)] {
         assert_eq!(world.beat(node, "s", port), Beat::Taken(None));
     }
@@ -190,12 +190,12 @@ async fn who_was_taken_over_and_deregistered_stays_away() {
     world.deregister(1, "s", 80);
     world.pull(2, 1);
     assert_eq!(world.seen(2, "s"), [81]);
-    // The first node was cut off and did not end.
+    // The first node was partitioned, not stopped.
     world.pull_all();
     for node in 0..3 {
         assert_eq!(world.seen(node, "s"), [81], "at {node}");
     }
-    // The others' records go when their beats have stayed away.
+    // The other nodes' records expire because they receive no heartbeats.
     for _ in 0..4 {
         world.pass(5);
         assert_eq!(world.beat(0, "s", 81), Beat::Taken(None));
@@ -203,7 +203,7 @@ async fn who_was_taken_over_and_deregistered_stays_away() {
         assert_eq!(world.seen(0, "s"), [81]);
     }
     let own: usize = world.nodes.iter().map(|node| node.published(None).len()).sum();
-    assert_eq!(own, 3, "one node has it, all know it");
+    assert_eq!(own, 3, "one record, replicated to all three nodes");
 }
 
 #[tokio::test]
@@ -214,7 +214,7 @@ async fn who_was_taken_over_stays_where_only_its_first_node_is_heard() {
     world.nodes[1].fell_silent(1, world.now);
     world.now += Duration::from_secs(10);
     assert_eq!(world.beat(1, "s", 80), Beat::Taken(None));
-    // The first node hears of it, the third one hears the first alone.
+    // The first node learns of the takeover, but the third syncs only from the first.
     world.pull(0, 1);
     world.pull(2, 0);
     assert_eq!(world.seen(2, "s"), [80]);
@@ -236,11 +236,11 @@ async fn who_registers_elsewhere_succeeds_itself() {
     };
     assert!(!succeeded());
     world.nodes[1].register(&service("s"), &new, [instance(80)].into(), world.now);
-    assert!(!succeeded(), "in part");
+    assert!(!succeeded(), "only one of the two instances was registered again");
     world.nodes[1].register(&service("s"), &new, both.into(), world.now);
     assert!(succeeded());
     world.nodes[1].deregister(&service("s"), &new, None, world.now);
-    assert!(succeeded(), "and has left since");
+    assert!(succeeded(), "still superseded after the new client deregistered");
 }
 
 #[tokio::test]
@@ -249,7 +249,7 @@ async fn who_was_taken_back_elsewhere_and_registers_again_stays() {
     world.register(0, "s", 80);
     world.pull_all();
     world.deregister(1, "s", 80);
-    // Before its node has heard of that.
+    // Register again before the owner learns of the deregistration.
     world.register(0, "s", 80);
     world.pull_all();
     assert_eq!((world.seen(0, "s"), world.seen(1, "s")), (vec![80], vec![80]));
@@ -302,9 +302,9 @@ async fn connections_of_a_lost_node_are_kept_for_a_while_and_replaced() {
         (tend(29), world.seen(1, "one"), world.seen(1, "two")),
         (0, vec![80], vec![80, 81, 82])
     );
-    assert_eq!(tend(30), 1, "all of a service: held back");
+    assert_eq!(tend(30), 1, "the service's only instance is retained");
     assert_eq!((world.seen(1, "one"), world.seen(1, "two")), (vec![80], vec![81, 82]));
-    // The client comes back by another connection, and goes for good.
+    // The client reconnects, then deregisters.
     let new = ClientId::of_connection("new");
     world.nodes[1].register(&service("one"), &new, [instance(80)].into(), at(31));
     assert_eq!(tend(32), 0);
@@ -324,7 +324,7 @@ async fn a_client_that_reconnects_can_take_back_what_its_lost_node_had() {
     world.pull_all();
     let (new, place) = (ClientId::of_connection("new"), instance(80).place());
     let deregister = || world.nodes[1].deregister(&service("s"), &new, Some(&place), world.now);
-    assert_eq!(deregister(), None, "another's that is there is not touched");
+    assert_eq!(deregister(), None, "another client's live instance must stay");
     world.nodes[1].fell_silent(1, world.now);
     assert!(deregister().is_some());
     assert_eq!(world.seen(1, "s"), [] as [i32; 0]);
@@ -337,8 +337,8 @@ async fn a_node_that_starts_again_leaves_what_it_had_to_the_others() {
     world.pull_all();
     world.nodes[0] = registry(1, 2);
     world.nodes[1].meet(world.nodes[0].me(), world.now);
-    assert_eq!(world.seen(1, "s"), [80], "never an empty list");
-    // It learns from the other what it had itself.
+    assert_eq!(world.seen(1, "s"), [80], "the instance must survive the restart");
+    // The restarted node recovers its previous set from its peer.
     for (set, silent) in world.nodes[1].known_sets() {
         if let Some(since) = silent {
             world.nodes[0].remember(world.nodes[1].part_of(set, 0).unwrap(), since);
@@ -365,7 +365,7 @@ async fn what_was_taken_back_does_not_return_when_that_is_forgotten() {
     world.nodes[1].deregister(&service("s"), &new, None, world.now);
     for _ in 0..100 {
         world.pass(1);
-        assert_eq!(world.nodes[1].tend_silent(world.now, &PATIENCE), 0, "nothing is held back");
+        assert_eq!(world.nodes[1].tend_silent(world.now, &PATIENCE), 0, "no instance is retained");
         assert_eq!(world.seen(1, "s"), [] as [i32; 0]);
     }
 }
@@ -385,7 +385,11 @@ async fn a_large_set_comes_in_parts_also_after_some_went() {
     }
     world.pull_all();
     assert_eq!(world.seen(1, "s").len(), 4499);
-    assert_eq!(world.nodes[0].parts().len(), 4, "three of this node's set, one of the other's");
+    assert_eq!(
+        world.nodes[0].parts().len(),
+        4,
+        "three deltas for this node's set, one for the peer's"
+    );
     world.deregister(0, "s", 1);
     world.pull(1, 0);
     assert_eq!(world.seen(1, "s").len(), 4498);
@@ -414,7 +418,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happened, nodes that hear of each other see the same, and who is silent goes.
+    /// After any sequence of steps, synced nodes converge and instances without heartbeats expire.
     #[test]
     fn nodes_come_to_see_the_same(steps in prop::collection::vec(step(), 0..60)) {
         let mut world = World::new(3);
@@ -450,7 +454,7 @@ proptest! {
     }
 }
 
-/// Whatever was looked at before: what is held back goes by what its service is now.
+/// Retention depends on the service's current instances, not on the result of an earlier sweep.
 #[tokio::test]
 async fn what_is_held_back_is_looked_at_again_when_its_service_changes() {
     let world = World::new(3);
@@ -458,7 +462,7 @@ async fn what_is_held_back_is_looked_at_again_when_its_service_changes() {
         let client = ClientId::of_connection(&format!("{node}-{port}"));
         world.nodes[node].register(&service(name), &client, [instance(port)].into(), world.now);
     };
-    // More than are looked at under one lock.
+    // Register more records than one sweep batch holds.
     for port in 1..=3000 {
         publish(0, &format!("s{}", port % 300), port);
     }
@@ -468,13 +472,13 @@ async fn what_is_held_back_is_looked_at_again_when_its_service_changes() {
         |seconds| world.nodes[1].tend_silent(world.now + Duration::from_secs(seconds), &PATIENCE);
     assert_eq!(tend(29), 0);
     assert_eq!((tend(30), tend(31)), (3000, 3000));
-    // As many others: no more than half would be lost.
+    // With as many live instances as orphans, at most half would be lost.
     for port in 4001..=4010 {
         publish(1, "s7", port);
     }
     assert_eq!(tend(32), 2990);
     assert_eq!(world.seen(1, "s7"), (4001..=4010).collect::<Vec<_>>());
-    // Another node's silence changes what counts.
+    // The failure of another node changes the ratio.
     for port in 5001..=5010 {
         publish(2, "s8", port);
     }

@@ -1,4 +1,4 @@
-//! What is seen of services, put together from the sets of all nodes.
+//! Read-only views of services, merged from the record sets of all nodes.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -7,33 +7,33 @@ use super::{Contents, Held, Published, Registration, Registry};
 use crate::naming::instance::{Instance, Place};
 use crate::naming::key::{ClientId, ServiceKey};
 
-/// A service as it stands.
+/// The current state of a service.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ServiceView {
-    /// Number of its last change at this node.
+    /// The sequence number of the service's last change on this node.
     pub changed: u64,
-    /// `lastRefTime`: now, in milliseconds since 1970; larger after each change.
+    /// `lastRefTime`: the current Unix time in milliseconds, adjusted to increase with each change.
     pub refreshed_ms: u64,
-    /// Whether there is a record of it, also of instances that went lately.
+    /// Whether the service has any record, including tombstones, and was not deleted.
     pub is_known: bool,
-    /// By address, port and cluster.
+    /// The instances, sorted by address, port and cluster.
     pub instances: Vec<Instance>,
 }
 
-/// How much there is at this node.
+/// Registry statistics for this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ServiceCounts {
-    /// Services with records.
+    /// The number of services with records.
     pub services: usize,
-    /// Records of clients of all nodes, those that went among them.
+    /// The number of records of all nodes, including tombstones.
     pub records: usize,
-    /// Of them, those that are this node's.
+    /// The number of records that this node owns.
     pub own: usize,
-    /// Of them, those of nodes that are silent.
+    /// The number of orphaned records.
     pub silent: usize,
 }
 
-/// One client's newest word on a service.
+/// One client's newest record for a service.
 struct Newest<'a> {
     client: &'a ClientId,
     set: SetId,
@@ -41,7 +41,7 @@ struct Newest<'a> {
 }
 
 impl Contents {
-    /// The newest record of each client.
+    /// Returns the newest record of each client.
     fn words(&self, service: &ServiceKey) -> Vec<Newest<'_>> {
         let mut words: Vec<Newest<'_>> = Vec::new();
         let Some(service) = self.services.get(service) else { return words };
@@ -59,8 +59,9 @@ impl Contents {
         words
     }
 
-    /// The newest registration at each place: that of a node that answers before one of a node
-    /// that is silent, which does not count when something newer was taken back there.
+    /// Returns the winning registration at each address. A reachable node's record wins over an
+    /// orphaned one; otherwise the newest wins. An orphaned record is ignored if a newer tombstone
+    /// covers its address.
     fn places(&self, service: &ServiceKey) -> BTreeMap<Place, (bool, u64, SetId, &Instance)> {
         let words = self.words(service);
         let mut gone: BTreeMap<&Place, u64> = BTreeMap::new();
@@ -90,7 +91,7 @@ impl Contents {
         places
     }
 
-    /// Instances of a service that only this set still has, and all.
+    /// Returns how many of a service's instances come from set `id`, and the total number.
     pub(super) fn share_of(&self, service: &ServiceKey, id: SetId) -> (usize, usize) {
         let places = self.places(service);
         (places.values().filter(|(_, _, set, _)| *set == id).count(), places.len())
@@ -98,7 +99,7 @@ impl Contents {
 }
 
 impl Registry {
-    /// A service as it stands; empty when nobody knows it.
+    /// Returns the current state of a service. The view of an unknown service is empty.
     #[must_use]
     pub fn seen(&self, service: &ServiceKey) -> ServiceView {
         let contents = self.read();
@@ -118,15 +119,16 @@ impl Registry {
         }
     }
 
-    /// Number of the last change of a service: what was made of it at that number still holds.
+    /// Returns the sequence number of a service's last change. A cached view with this number is
+    /// still valid.
     #[must_use]
     pub fn last_change(&self, service: &ServiceKey) -> u64 {
         let contents = self.read();
         contents.services.get(service).map_or(contents.absent, |service| service.changed)
     }
 
-    /// Clients whose instances of a service were all registered anew by others, who may have taken
-    /// them back since.
+    /// Returns the clients whose instances of a service have all been registered again by other
+    /// clients, even if those have since deregistered.
     #[must_use]
     pub fn succeeded(&self, service: &ServiceKey) -> HashSet<ClientId> {
         let contents = self.read();
@@ -154,7 +156,7 @@ impl Registry {
         succeeded.map(|word| word.client.clone()).collect()
     }
 
-    /// Whether anybody publishes instances of a service.
+    /// Returns whether any client has registered instances of a service.
     #[must_use]
     pub fn is_published(&self, service: &ServiceKey) -> bool {
         let contents = self.read();
@@ -162,7 +164,7 @@ impl Registry {
         contents.services.get(service).is_some_and(|service| service.records.values().any(live))
     }
 
-    /// Removes a service as soon as it has no instances, but for the marks of those that went.
+    /// Marks a service as deleted. It disappears once only tombstones remain.
     pub fn remove_service(&self, service: &ServiceKey) {
         self.write(|contents| {
             if let Some(held) = contents.services.get_mut(service) {
@@ -172,8 +174,8 @@ impl Registry {
         });
     }
 
-    /// The services of a namespace, or of all, that have records: also of instances that went
-    /// lately. By namespace, group, name.
+    /// Returns the services that have records, including tombstones, sorted by key. `None` selects
+    /// all namespaces.
     #[must_use]
     pub fn services(&self, namespace: Option<&str>) -> Vec<ServiceKey> {
         let contents = self.read();
@@ -187,7 +189,8 @@ impl Registry {
         services
     }
 
-    /// What a client publishes, by service. Of all clients when it is `None`.
+    /// Returns the live records of one client, or of all clients if `only` is `None`, sorted by
+    /// service.
     #[must_use]
     pub fn published(
         &self,
@@ -208,7 +211,7 @@ impl Registry {
         published
     }
 
-    /// Who publishes a service.
+    /// Returns the clients that publish a service, with their instances.
     #[must_use]
     pub fn publishers(&self, service: &ServiceKey) -> Vec<(ClientId, Box<[Instance]>)> {
         let contents = self.read();
@@ -220,7 +223,7 @@ impl Registry {
         live.collect()
     }
 
-    /// How much there is.
+    /// Returns the registry statistics.
     #[must_use]
     pub fn counts(&self) -> ServiceCounts {
         let contents = self.read();

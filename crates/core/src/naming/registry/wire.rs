@@ -1,4 +1,4 @@
-//! Deltas as bytes: `proto/instances.proto` on one side, the registry's types on the other.
+//! Protobuf encoding of registry deltas (`proto/instances.proto`).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ mod generated {
 }
 
 impl Delta {
-    /// As bytes.
+    /// Encodes the delta.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let records = self.records.iter().map(|record| record_to_wire(record)).collect();
@@ -35,10 +35,10 @@ impl Delta {
         delta.encode_to_vec()
     }
 
-    /// Reads what [`Delta::encode`] wrote, here or at another node.
+    /// Decodes the output of [`Delta::encode`].
     ///
     /// # Errors
-    /// [`RecordError`] when it is none.
+    /// Returns [`RecordError`] if the bytes are not a valid delta.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         if bytes.is_empty() {
             return Err(RecordError::Field("delta"));
@@ -94,7 +94,7 @@ fn record_from_wire(record: generated::Record) -> Result<Arc<Registration>, Reco
     }))
 }
 
-/// `to_string` formats a boxed text, letter by letter.
+/// Copies a string. `to_string` on a `Box<str>` would use the slower formatting machinery.
 fn text(text: &str) -> String {
     text.to_owned()
 }
@@ -163,7 +163,7 @@ mod tests {
     use crate::naming::Registry;
     use crate::time::WallClock;
 
-    /// Else a node that starts would ask for ever for one that no message can carry.
+    /// Otherwise a starting node would forever request a delta that exceeds the peer message limit.
     #[test]
     fn issue_18_deltas_of_instances_with_much_metadata_stay_small() {
         let registry = Registry::new(1, 1, WallClock::new(|| 0));

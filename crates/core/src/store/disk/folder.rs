@@ -1,4 +1,5 @@
-//! The directory around sled: swaps, damaged copies set aside, syncs, leftovers of a crash.
+//! Management of the sled directory: swapping in a rebuild, moving corrupt copies aside, syncing,
+//! and crash cleanup.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,36 +10,37 @@ use crate::crash;
 use crate::files::{LOST_AND_FOUND, patiently};
 use crate::removal::{discard, is_discarded};
 
-/// Damaged directories that are kept for whoever wants to look at them.
+/// Number of corrupt directories kept for diagnosis.
 const KEPT_BAD: usize = 2;
-/// Openings that may die before the directory counts as unusable.
+/// Number of incomplete open attempts after which the directory is considered unusable.
 const MAX_DEATHS: usize = 3;
 
-/// Freed at a time where others wait for the disk.
+/// Bytes freed per step, so that other disk I/O is not stalled.
 pub(super) const FREED_BYTES: u64 = 32 * 1024 * 1024;
 
-/// `dir` with `suffix` after its name, beside it.
+/// Returns the sibling path formed by appending `suffix` to `dir`.
 pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_os_string();
     name.push(suffix);
     dir.with_file_name(name)
 }
 
-/// The store's directory below the folder that is its own.
+/// Name of the store's subdirectory within its parent.
 const STORE: &str = "store";
-/// What earlier releases wrote into the folder itself, on its way to that directory.
+/// Staging directory for migrating the files that earlier releases wrote directly into the parent.
 const MOVING: &str = "store.moving";
-/// sled's log: where it is, there is a store.
+/// Name of sled's log file. Its presence identifies a store.
 const LOG: &str = "db";
 
-/// Where the store is in its folder. That may be a file system of its own, or a link to one: whatever is
-/// renamed beside the store is below it.
+/// Returns the store's directory. The parent may be a mount point or a symlink, so the store uses a
+/// subdirectory that can be renamed within it.
 pub(super) fn place(folder: &Path) -> PathBuf {
     let (store, log) = (folder.join(STORE), folder.join(LOG));
     if log.exists() { folder.to_path_buf() } else { store }
 }
 
-/// Makes the folder, and moves what an earlier release left in it to its place.
+/// Creates the parent directory, and moves an earlier release's files into the store's
+/// subdirectory.
 pub(super) fn settle(folder: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(folder)?;
     for beside in [fresh(folder), retired(folder), deaths_file(folder)] {
@@ -55,7 +57,7 @@ pub(super) fn settle(folder: &Path) -> io::Result<PathBuf> {
                 fs::rename(&path, moving.join(name))?;
             }
         }
-        // The last: until it is moved this is done again.
+        // Move the log last: until it is moved, a restart repeats the migration.
         fs::rename(&log, moving.join(LOG))?;
     }
     if moving.exists() {
@@ -65,8 +67,8 @@ pub(super) fn settle(folder: &Path) -> io::Result<PathBuf> {
     Ok(store)
 }
 
-/// Notes whose store it is. One that another has noted for himself is discarded: it may look like a state of this
-/// node's log. Earlier releases note nothing.
+/// Records the store's owner. Discards a store that has another owner, because it could be mistaken
+/// for this node's state. Earlier releases record no owner.
 pub(super) fn claim(dir: &Path, owner: &str) -> io::Result<()> {
     let note = sibling(dir, ".owner");
     let said = match fs::read_to_string(&note) {
@@ -82,8 +84,8 @@ pub(super) fn claim(dir: &Path, owner: &str) -> io::Result<()> {
     fs::write(&note, owner)
 }
 
-/// Moves a store's folder away. A link or the root of a file system stays, and what is in it is discarded:
-/// it is a copy.
+/// Moves the parent directory to `target`. For a symlink or a mount point, discards the contents
+/// instead, since they can be rebuilt.
 pub(super) fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
     if !folder.is_symlink() {
         match fs::rename(folder, target) {
@@ -104,7 +106,7 @@ pub(super) fn move_away(folder: &Path, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Where a rebuild writes.
+/// Returns the directory that a rebuild writes to.
 pub(super) fn fresh(dir: &Path) -> PathBuf {
     sibling(dir, ".new")
 }
@@ -113,7 +115,7 @@ fn retired(dir: &Path) -> PathBuf {
     sibling(dir, ".old")
 }
 
-/// Puts the complete and synced [`fresh`] directory in the place of `dir`.
+/// Replaces `dir` with the complete and synced [`fresh`] directory.
 pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
     remove(&retired(dir))?;
     if dir.exists() {
@@ -126,10 +128,10 @@ pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
     remove(&retired(dir))
 }
 
-/// Ends a swap that a crash interrupted, and drops what a rebuild left unfinished.
+/// Completes a swap that a crash interrupted, and discards any unfinished rebuild.
 pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
     let retired = retired(dir);
-    // The old one is moved away only when the fresh one is complete.
+    // The old directory is moved away only after the new one is complete.
     if !dir.exists() && retired.exists() {
         let next = if fresh(dir).exists() { fresh(dir) } else { retired.clone() };
         fs::rename(next, dir)?;
@@ -139,7 +141,7 @@ pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
     discard(&retired)
 }
 
-/// Whether there is no such directory, or nothing in it.
+/// Returns whether the directory is missing or empty.
 pub(super) fn is_absent(dir: &Path) -> io::Result<bool> {
     match fs::read_dir(dir) {
         Ok(mut entries) => Ok(entries.next().is_none()),
@@ -148,7 +150,7 @@ pub(super) fn is_absent(dir: &Path) -> io::Result<bool> {
     }
 }
 
-/// Removes a directory and all in it, if it is there.
+/// Removes a directory recursively, if it exists.
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -156,9 +158,9 @@ pub(super) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// [`remove`], with a pause after each [`FREED_BYTES`] of large files: a disk may discard what is freed,
-/// and do nothing else meanwhile. For sled's files: somebody may still read those of the history, which
-/// only lose their names.
+/// Removes a directory, truncating sled's log by [`FREED_BYTES`] at a time with a pause, because a
+/// disk may block while it discards freed blocks. History files may still have readers, so they are
+/// only unlinked.
 pub(super) fn remove_slowly(dir: &Path, pause: Duration) -> io::Result<()> {
     if let Ok(log) = File::options().write(true).open(dir.join("db")) {
         let mut left = log.metadata()?.len();
@@ -171,7 +173,7 @@ pub(super) fn remove_slowly(dir: &Path, pause: Duration) -> io::Result<()> {
     remove(dir)
 }
 
-/// Removes a file, if it is there.
+/// Removes a file, if it exists.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -179,7 +181,7 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Moves a damaged directory to the next free `.bad.<n>` and drops all but the newest of those.
+/// Moves a corrupt directory to the next `.bad.<n>` name, and discards the oldest such copies.
 pub(super) fn set_aside(dir: &Path) -> io::Result<PathBuf> {
     let mut bad = bad_copies(dir)?;
     let next = bad.last().map_or(1, |(number, _)| number.saturating_add(1));
@@ -211,8 +213,8 @@ fn bad_copies(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// Removes the half-written snapshots of an opening that died: sled 0.34 takes such a file for its
-/// newest one and then fails for ever.
+/// Removes partial sled snapshots left by an interrupted open. sled 0.34 mistakes such a file for
+/// its newest snapshot and then always fails to open.
 pub(super) fn remove_generating(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -225,7 +227,7 @@ pub(super) fn remove_generating(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs every file of a directory, the directories below it, and itself.
+/// Syncs a directory and all its contents, recursively.
 pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -234,7 +236,7 @@ pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
         } else {
             match patiently(|| File::open(&path)) {
                 Ok(file) => file.sync_all()?,
-                // sled removes its old snapshots when it likes.
+                // sled can delete its old snapshots at any time.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -248,7 +250,7 @@ pub(in crate::store) fn sync_dir(dir: &Path) -> io::Result<()> {
     patiently(|| File::open(dir))?.sync_all()
 }
 
-/// [`sync_dir`] of the directory that holds `path`.
+/// Syncs the directory that contains `path`.
 pub(in crate::store) fn sync_parent(path: &Path) -> io::Result<()> {
     sync_dir(parent(path))
 }
@@ -261,8 +263,8 @@ fn deaths_file(dir: &Path) -> PathBuf {
     sibling(dir, ".opening")
 }
 
-/// Notes that an opening begins; false when too many before it never ended. A damaged directory
-/// can make sled ask for more memory than there is, or loop: neither can be caught.
+/// Records the start of an open attempt. Returns false if too many earlier attempts never finished.
+/// A corrupt directory can make sled exhaust memory or loop forever, and neither can be caught.
 pub(super) fn begin_opening(dir: &Path) -> io::Result<bool> {
     let file = deaths_file(dir);
     let deaths = match fs::read(&file) {
@@ -277,7 +279,7 @@ pub(super) fn begin_opening(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Notes that the opening ended, well or badly.
+/// Records that the open attempt finished, successfully or not.
 pub(super) fn clear_deaths(dir: &Path) -> io::Result<()> {
     remove_file(&deaths_file(dir))
 }
@@ -292,7 +294,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join("sled");
         assert_eq!(place(&folder), settle(&folder).unwrap());
-        // Moved but for the log, when the process ended.
+        // Simulate a crash during the migration, before the log was moved.
         for name in ["store.moving", "lost+found", "blobs"] {
             fs::create_dir(folder.join(name)).unwrap();
         }

@@ -1,16 +1,17 @@
-//! What history records keep, beside sled and not in memory: appended to files that form a ring.
+//! Append-only files that store history payloads, outside sled and outside memory.
 //!
-//! A record is written once and removed once. In sled it would be copied with its neighbours again
-//! and again, at twice the cost of the configuration that it is about.
+//! A history entry is written once and removed once. sled would copy it repeatedly with its
+//! neighbors, at twice the cost of writing the config itself.
 //!
-//! A file: `quohist1`, then parts ([`Part`]), each with the log index of its batch or an earlier one.
-//! They are written before the batch in sled whose header covers them: what is beyond the header is cut
-//! off when the files are opened, for the log replays it. What is missing, after a loss of power, is
-//! noticed by the header's sum over all records.
+//! A file contains `quohist1`, then records ([`Part`]). Each record has the log index of its batch
+//! or an earlier one, and is written before the sled batch whose header covers it. Records beyond
+//! the header are truncated on open, because the Raft log replays them. The header's checksum over
+//! all entries detects records lost in a power failure.
 //!
-//! Once more than half of what lies in them is gone, the oldest file is cleaned: what is left of it is
-//! appended to the newest like a new record, then it is deleted. Always the oldest one, so that the
-//! removal of a record never lies before a copy of that record, and can go with its file.
+//! When more than half of the data is garbage, the oldest file is compacted: its live records are
+//! appended to the newest file, and then it is deleted. Always choosing the oldest file ensures
+//! that a tombstone never precedes a copy of its entry, so tombstones can be dropped with their
+//! file.
 
 mod part;
 mod spool;
@@ -31,28 +32,28 @@ use crate::kind::history;
 use crate::store::Stub;
 
 const NAME: &str = "history";
-/// What an earlier release wrote into before it replaced its only file.
+/// Temporary file that an earlier release used when rewriting its single history file.
 const UNFINISHED: &str = "history.new";
 
 /// The history files of one directory.
 #[derive(Debug)]
 pub(super) struct PastFiles {
     dir: PathBuf,
-    /// The newest file is ended at this size.
+    /// The size at which the newest file is rotated.
     file_bytes: u64,
-    /// All files but the newest, with their sizes, the oldest first.
+    /// All files except the newest, with their sizes, oldest first.
     older: VecDeque<(Arc<PastFile>, u64)>,
     newest: Spool,
-    /// The records that are not gone.
+    /// The live entries, by ID.
     live: BTreeMap<u64, Live>,
     live_bytes: u64,
-    /// Records that may still have to leave the oldest file, while that is cleaned.
+    /// During compaction, the IDs that may still need to be copied out of the oldest file.
     leaving: Option<std::vec::IntoIter<u64>>,
-    /// Files without a name, and what they still take.
+    /// Unlinked files that are still open, with their remaining sizes.
     nameless: Vec<(Arc<PastFile>, u64)>,
 }
 
-/// A record that is not gone: the length of its part, and the file in which that is.
+/// A live history entry, with the length of its record and the number of its file.
 #[derive(Debug)]
 struct Live {
     stub: Arc<Stub>,
@@ -60,7 +61,8 @@ struct Live {
     file: u32,
 }
 
-/// The first file is named as the only one of earlier releases was.
+/// Returns the path of a history file. File 0 keeps the name that earlier releases used for their
+/// single file.
 fn path_of(dir: &Path, number: u32) -> PathBuf {
     match number {
         0 => dir.join(NAME),
@@ -68,7 +70,7 @@ fn path_of(dir: &Path, number: u32) -> PathBuf {
     }
 }
 
-/// The history files of a directory, the oldest first.
+/// Lists the history files in a directory, oldest first.
 fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -90,7 +92,7 @@ fn open_file(path: &Path, number: u32) -> io::Result<Arc<PastFile>> {
     Ok(Arc::new(PastFile { number, file }))
 }
 
-/// Reads the records of a directory as they were at a log index. What they keep stays in the files.
+/// Loads the history entries as of log index `applied`. Their payloads stay on disk.
 pub(super) fn read(dir: &Path, applied: Option<u64>) -> Result<BTreeMap<u64, Stub>, Fault> {
     let mut live = BTreeMap::new();
     for (number, path) in files(dir)? {
@@ -110,7 +112,7 @@ pub(super) fn read(dir: &Path, applied: Option<u64>) -> Result<BTreeMap<u64, Stu
 }
 
 impl PastFiles {
-    /// The first file, in a directory that is made.
+    /// Creates the first history file in a new directory.
     pub(super) fn create(dir: &Path, file_bytes: u64) -> Result<Self, Fault> {
         let newest = Spool::create(&path_of(dir, 0), 0)?;
         Ok(Self::new(dir, file_bytes, newest))
@@ -129,7 +131,8 @@ impl PastFiles {
         }
     }
 
-    /// The files from which these records were just read, without what is beyond a log index.
+    /// Opens the files from which `records` were just loaded, and truncates everything after log
+    /// index `applied`.
     pub(super) fn open(
         dir: &Path,
         file_bytes: u64,
@@ -139,7 +142,7 @@ impl PastFiles {
         folder::remove_file(&dir.join(UNFINISHED))?;
         let (mut live, mut live_bytes) = (BTreeMap::new(), 0);
         let mut held: BTreeMap<u32, Arc<PastFile>> = BTreeMap::new();
-        // Up to the last record that is not gone all was read.
+        // Loading already validated everything up to the last live record.
         let mut known = (0, 0);
         for stub in records {
             let place = stub
@@ -173,7 +176,7 @@ impl PastFiles {
             return Err(Fault::Malformed("history: a file is missing"));
         }
         let newest = match older.pop_back() {
-            // Not even begun.
+            // The file has no valid magic number.
             Some((file, 0)) => Spool::create(&path_of(dir, file.number), file.number)?,
             Some((file, end)) => {
                 file.file.set_len(end)?;
@@ -184,13 +187,13 @@ impl PastFiles {
         Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest) })
     }
 
-    /// The directory that they are in was renamed.
+    /// Updates the path after the directory was renamed.
     pub(super) fn moved_to(mut self, dir: &Path) -> Self {
         self.dir = dir.to_path_buf();
         self
     }
 
-    /// Notes a record at a log index. Written by [`Self::commit`]: until then memory has it.
+    /// Buffers an entry at a log index. Its payload stays in memory until [`Self::commit`].
     pub(super) fn put(&mut self, stub: &Arc<Stub>, index: u64) -> Result<(), Fault> {
         let bytes = self.newest.put(stub, index)?;
         let live = Live { stub: Arc::clone(stub), bytes, file: self.newest.file.number };
@@ -200,9 +203,9 @@ impl PastFiles {
         Ok(())
     }
 
-    /// Notes that a record is gone, at a log index.
+    /// Buffers a tombstone for an entry at a log index.
     pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), Fault> {
-        // Else it came and went between two writes.
+        // An entry that was added and removed between two writes needs no tombstone.
         if let Some(gone) = self.live.remove(&id) {
             self.live_bytes -= u64::from(gone.bytes);
             self.newest.put_removal(id, index)?;
@@ -210,13 +213,14 @@ impl PastFiles {
         Ok(())
     }
 
-    /// [`Self::put`] of a record of another directory, and writes when enough has come together. Whether
-    /// it did.
+    /// Buffers an entry from another directory, and commits if the buffer is full. Returns whether
+    /// it committed.
     pub(super) fn stage(&mut self, stub: &Arc<Stub>, index: u64) -> Result<bool, Fault> {
         if let Some(PartPlace { file, .. }) = stub.place()
             && !self.nameless.iter().rev().any(|(held, _)| Arc::ptr_eq(held, &file))
         {
-            // Its directory is gone. Held, so that it is not freed at one go by whoever reads it last.
+            // The source directory was deleted. Hold the file open, so that its last reader does
+            // not free it all at once.
             let bytes = file.file.metadata()?.len();
             self.nameless.push((file, bytes));
         }
@@ -228,7 +232,8 @@ impl PastFiles {
         Ok(is_due)
     }
 
-    /// Has these records, which come by their ids, and no others. Written by [`Self::commit`].
+    /// Adds and removes entries so that exactly `records`, which must be sorted by ID, are live.
+    /// Call [`Self::commit`] afterward.
     pub(super) fn settle<'a>(
         &mut self,
         records: impl Iterator<Item = &'a Arc<Stub>>,
@@ -247,13 +252,13 @@ impl PastFiles {
         held.try_for_each(|gone| self.remove(gone, index))
     }
 
-    /// Writes what was put, and has memory let it go.
+    /// Writes the buffered records and releases their payloads from memory.
     pub(super) fn commit(&mut self) -> Result<(), Fault> {
         self.newest.commit()?;
         if self.newest.end >= self.file_bytes { self.roll() } else { Ok(()) }
     }
 
-    /// Ends the newest file and goes on in another one.
+    /// Syncs the newest file and starts a new one.
     fn roll(&mut self) -> Result<(), Fault> {
         let ended = &self.newest;
         ended.file.file.sync_data()?;
@@ -270,19 +275,19 @@ impl PastFiles {
         Ok(())
     }
 
-    /// What all files with a name take.
+    /// Returns the total size of the files, excluding unlinked ones.
     pub(super) fn bytes(&self) -> u64 {
         self.older.iter().map(|(_, bytes)| bytes).sum::<u64>() + self.newest.end
     }
 
-    /// What may lie in them before they are cleaned.
+    /// Returns the total size above which compaction starts.
     pub(super) const fn most_bytes(&self) -> u64 {
         2 * (self.live_bytes + self.file_bytes)
     }
 
-    /// Copies up to so many bytes of what is left in the oldest file. True once nothing is: when all
-    /// that was written so far is durable, and a header in sled that covers it, [`Self::drop_oldest`]
-    /// may follow.
+    /// Copies about `most` bytes of live records out of the oldest file. Returns true when none
+    /// remain. Call [`Self::drop_oldest`] only after the copies and a sled header that covers them
+    /// are durable.
     pub(super) fn empty_oldest(&mut self, most: u64) -> Result<bool, Fault> {
         if self.older.is_empty() {
             self.roll()?;
@@ -300,7 +305,7 @@ impl PastFiles {
         while copied < most
             && let Some(id) = leaving.next()
         {
-            // Else it is gone by now.
+            // Skip entries removed since the compaction started.
             if let Some(Live { stub, bytes, .. }) = self.live.get(&id) {
                 copied += u64::from(*bytes);
                 let stub = Arc::clone(stub);
@@ -314,12 +319,12 @@ impl PastFiles {
         Ok(is_empty)
     }
 
-    /// Makes what was written durable.
+    /// Makes the written records durable.
     pub(super) fn sync(&self) -> Result<(), Fault> {
         Ok(self.newest.file.file.sync_data()?)
     }
 
-    /// Deletes the oldest file. What it took is freed by [`Self::free`].
+    /// Unlinks the oldest file. [`Self::free`] reclaims its space.
     pub(super) fn drop_oldest(&mut self) -> Result<(), Fault> {
         self.leaving = None;
         if let Some((file, bytes)) = self.older.pop_front() {
@@ -330,14 +335,14 @@ impl PastFiles {
         Ok(())
     }
 
-    /// Whether files without a name take room.
+    /// Returns whether unlinked files still use disk space.
     pub(super) const fn is_to_free(&self) -> bool {
         !self.nameless.is_empty()
     }
 
-    /// Frees some of what files without a name take. Whether there was any that nobody reads.
+    /// Frees part of an unlinked file. Returns false if no such file is free of readers.
     pub(super) fn free(&mut self) -> Result<bool, Fault> {
-        // A frozen state has places in the others.
+        // A state snapshot may still refer to the other files.
         let unread = self.nameless.iter().position(|(file, _)| Arc::strong_count(file) == 1);
         let Some(at) = unread else { return Ok(false) };
         let (file, bytes) = self.nameless.swap_remove(at);

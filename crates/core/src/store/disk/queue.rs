@@ -1,5 +1,5 @@
-//! The queue to the disk thread: bounded by count and bytes, awaited by the one that submits,
-//! lingered over by the one that takes.
+//! The queue of the disk writer thread, bounded by count and bytes. The producer waits for
+//! capacity, and the consumer lingers to merge batches.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::{Batch, DiskError, DiskOptions, Lag};
 use crate::store::Store;
 
-/// What the disk thread is asked to do, in order.
+/// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
     Batch(Batch, Ticket),
     Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, Ticket),
@@ -20,13 +20,13 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// Whether somebody may be waiting for it.
+    /// Returns whether a caller may be waiting for this message.
     const fn is_urgent(&self) -> bool {
         !matches!(self, Self::Batch(..))
     }
 }
 
-/// Submitted and not yet written.
+/// Counters for the backlog of unwritten batches.
 #[derive(Debug, Default)]
 struct Counters {
     batches: AtomicU64,
@@ -34,8 +34,8 @@ struct Counters {
     bytes: AtomicU64,
 }
 
-/// A message's place in the queue: given back when it is dropped, which is when its batch is
-/// written or given up.
+/// A message's reservation of queue capacity. It is released on drop, when the batch is written or
+/// discarded.
 pub(super) struct Ticket {
     _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit),
     counters: Arc<Counters>,
@@ -63,7 +63,7 @@ struct Queued {
     bytes: u64,
     urgent: bool,
     closed: bool,
-    /// Batches are dropped.
+    /// Whether batches are being dropped, as during a rebuild.
     passes_over: bool,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(options: DiskOptions) -> Self {
-        // A permit is a byte, and permits are counted in u32.
+        // Each permit is one byte, and permits are counted in a u32.
         let room_bytes = u32::try_from(options.queue_bytes).unwrap_or(u32::MAX);
         Self {
             queued: Mutex::default(),
@@ -93,12 +93,12 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queued> {
-        // Nothing is left half done under this lock.
+        // No code leaves the queue inconsistent under this lock, so poisoning can be ignored.
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a place. A message larger than the whole queue takes all of it. `None` when the
-    /// queue is closed.
+    /// Waits for capacity. A message larger than the queue reserves all of it. Returns `None` if
+    /// the queue is closed.
     pub(super) async fn place(&self, lag: Lag) -> Option<Ticket> {
         let bytes = u32::try_from(lag.bytes).unwrap_or(u32::MAX).min(self.room_bytes);
         let place = Arc::clone(&self.places).acquire_owned().await.ok()?;
@@ -110,7 +110,7 @@ impl Queue {
         Some(Ticket { _permits: (place, room), counters, lag })
     }
 
-    /// Appends. A closed queue drops the message.
+    /// Appends a message. A closed queue drops it.
     pub(super) fn push(&self, message: Message) {
         let mut queued = self.lock();
         if queued.closed || queued.passes_over && matches!(message, Message::Batch(..)) {
@@ -122,7 +122,7 @@ impl Queue {
         }
         queued.urgent |= message.is_urgent();
         queued.messages.push_back(message);
-        // The thread waits for the first one, then for more; nothing in between concerns it.
+        // The writer needs a wakeup only for the first message and when a write becomes due.
         let due = queued.messages.len() == 1 || self.is_due(&queued);
         drop(queued);
         if due {
@@ -134,12 +134,12 @@ impl Queue {
         queued.urgent
             || queued.closed
             || queued.bytes >= self.options.merge_bytes
-            // Half of the places: the other half fills while these are written.
+            // Write at half capacity, so that the other half can fill during the write.
             || queued.messages.len() >= self.options.queue_batches.div_ceil(2)
     }
 
-    /// Waits for messages, then lingers for more. `None` when the queue is closed and empty. No
-    /// messages when none came within `quiet`.
+    /// Waits for messages, then lingers for more. Returns an empty list if none arrives within
+    /// `quiet`, and `None` if the queue is closed and empty.
     pub(super) fn take(&self, quiet: Option<Duration>) -> Option<VecDeque<Message>> {
         let queued = self.lock();
         let is_empty = |queued: &mut Queued| queued.messages.is_empty() && !queued.closed;
@@ -162,7 +162,7 @@ impl Queue {
         (!messages.is_empty()).then_some(messages)
     }
 
-    /// From now on batches are dropped, those that wait as well: nobody waits for their being written.
+    /// Drops queued and future batches, so that the producer never waits for them.
     pub(super) fn pass_over(&self) {
         let mut queued = self.lock();
         queued.passes_over = true;
@@ -175,12 +175,12 @@ impl Queue {
         drop(dropped);
     }
 
-    /// From now on batches are taken again.
+    /// Resumes accepting batches.
     pub(super) fn take_part(&self) {
         self.lock().passes_over = false;
     }
 
-    /// Whether nothing more is let in.
+    /// Returns whether the queue is closed.
     pub(super) fn is_closed(&self) -> bool {
         self.lock().closed
     }
@@ -191,7 +191,7 @@ impl Queue {
         std::mem::take(&mut queued.messages)
     }
 
-    /// Lets nothing more in and wakes both sides.
+    /// Closes the queue and wakes the producer and the consumer.
     pub(super) fn close(&self) {
         self.lock().closed = true;
         self.places.close();

@@ -1,5 +1,5 @@
-//! Writing a whole state into a fresh directory while apply goes on. What changed meanwhile is read from
-//! the store itself: nothing has to be kept for it, and nobody waits.
+//! Rebuilds the on-disk store in a new directory while apply continues. Concurrent changes are
+//! found by diffing the in-memory state, so nothing is buffered and apply never waits.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,30 +10,31 @@ use super::{DiskOptions, Fault, folder, rows};
 use crate::crash;
 use crate::store::{State, Store};
 
-/// Written at one go, and then a pause: 50 MiB a second, so that the log's syncs do not wait behind it.
+/// Bytes written between pauses. This limits a rebuild to 50 MiB/s, so that it does not stall Raft
+/// log syncs.
 const PIECE_BYTES: usize = 1024 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
-/// How often at most it is looked what has changed, until little has.
+/// Maximum number of catch-up rounds. The loop ends earlier when few changes remain.
 const ROUNDS: usize = 10;
 
-/// A directory that is being filled.
+/// A rebuild in progress.
 struct Rebuild<'a> {
     store: &'a Store,
     shared: &'a Shared,
     tree: Tree,
-    /// Id of the first history record that came later.
+    /// The ID of the first history entry added since the rebuild started that is not yet written.
     next_record: u64,
 }
 
-/// Writes what a store holds into a fresh directory and puts that in the place of `dir`. Returns the
-/// state that it has: what changed at the very end is left to [`follow`].
+/// Writes the state of `store` to a new directory, which then replaces `dir`. Returns the state
+/// that was written. The caller writes any later changes with [`follow`].
 pub(super) fn rebuild(
     dir: &Path,
     options: &DiskOptions,
     store: &Store,
     shared: &Shared,
 ) -> Result<(Tree, State), Fault> {
-    // Whatever is there is behind the newest snapshot, or damaged, and perhaps the disk is full of it.
+    // The old directory is stale or corrupt, and it may be filling the disk, so delete it first.
     folder::remove_slowly(dir, PAUSE)?;
     let fresh = folder::fresh(dir);
     folder::remove(&fresh)?;
@@ -60,8 +61,8 @@ pub(super) fn rebuild(
     Ok((tree, state))
 }
 
-/// Writes what makes one state of an earlier one, in batches of so many bytes: in one alone where a
-/// crash must not leave a part. Returns the number of changes beside the history.
+/// Writes the difference between two states in batches of `batch_bytes`. Use a single batch if a
+/// crash must not leave a partial update. Returns the number of changes, excluding history.
 pub(super) fn follow(
     tree: &mut Tree,
     before: &State,
@@ -115,7 +116,8 @@ impl Rebuild<'_> {
         Ok(())
     }
 
-    /// Leaves the disk to others, and has memory let the newest history records go.
+    /// Pauses to let other disk I/O proceed, then writes new history entries to release their
+    /// memory.
     fn pause(&mut self) -> Result<(), Fault> {
         std::thread::sleep(PAUSE);
         #[cfg(test)]

@@ -1,12 +1,13 @@
-//! Rows as the one sled tree keeps them: keys, checksums, chunks, and the totals in the header.
+//! The key and value layout of the sled tree.
 //!
-//! `f` format, `h` header, then one entry for each row: `c` + group key text, `o` + origin id, `g` +
-//! group key text + 0x02 + name of the release, `n` + namespace, `v` + table +
-//! name of a cell. Zero bytes in text are escaped ([`text_key`]). History is stored in separate files (`past`).
-//! An entry's value is `tag | crc32c | row`, or, for a row over [`CHUNK_BYTES`],
-//! `tag | crc32c | length | chunks` with the row cut into the keys that follow it. The checksum
-//! covers key and row, and the header counts and sums all checksums: a row that is missing, stale
-//! or from another batch is noticed whatever its kind.
+//! `f` holds the format version and `h` the header. Each row has one entry: `c` + group key, `o` +
+//! origin ID, `g` + group key + 0x02 + gray release name, `n` + namespace ID, or `v` + table + KV
+//! name. Zero bytes in strings are escaped ([`text_key`]). History is stored in separate files.
+//!
+//! An entry's value is `tag | crc32c | row`. For a row larger than [`CHUNK_BYTES`], it is `tag |
+//! crc32c | length | chunks`, and the chunks are stored under the following keys. The checksum
+//! covers the key and the row. The header holds the count and sum of all checksums, which detects a
+//! missing or stale row of any type.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -18,16 +19,17 @@ use crate::kind::{config, gray, namespace, origin};
 use crate::store::RowChange;
 use crate::wire::{self, RecordError};
 
-/// Version of this layout.
+/// The version of this layout.
 pub(super) const FORMAT: u32 = 1;
-/// Key of the layout's version.
+/// Key of the layout version.
 pub(super) const FORMAT_KEY: &[u8] = b"f";
-/// Key of the header, written in each batch.
+/// Key of the header, which every batch writes.
 pub(super) const HEADER_KEY: &[u8] = b"h";
-/// Longest value. sled splits a node at more than 16 entries and moves nodes over 128 KiB into
-/// files of their own, which it never syncs; 17 entries of this size and their keys stay below.
+/// Maximum value size. sled splits a node above 16 entries, and moves a node over 128 KiB into a
+/// separate file that it never syncs. 17 entries of this size, with their keys, stay below that
+/// limit.
 pub(super) const CHUNK_BYTES: usize = 6 * 1024;
-/// The same, for lengths as rows write them.
+/// [`CHUNK_BYTES`] in the type of stored lengths.
 const CHUNK_BYTES_U32: u32 = 6 * 1024;
 
 const WHOLE: u8 = 0;
@@ -49,43 +51,43 @@ pub(super) fn is_unescaped(entry: &[u8]) -> bool {
     matches!(entry.first(), Some(b'c' | b'g' | b'n' | b'v')) && entry.contains(&0)
 }
 
-/// Key of a configuration's entry.
+/// Returns the sled key of a config.
 pub(super) fn config_key(key: &GroupKey) -> Vec<u8> {
     text_key(&[b"c", key.as_str().as_bytes()])
 }
 
-/// Key of an origin's entry.
+/// Returns the sled key of an origin's deduplication window.
 pub(super) fn origin_key(id: u64) -> Vec<u8> {
     [b"o".as_slice(), &id.to_be_bytes()].concat()
 }
 
-/// Key of a gray release's entry.
+/// Returns the sled key of a gray release.
 fn gray_key(key: &GroupKey, name: &str) -> Vec<u8> {
     text_key(&[b"g", key.as_str().as_bytes(), b"\x02", name.as_bytes()])
 }
 
-/// Key of a history record's entry.
+/// Returns the key of a history entry, used only to merge pending changes.
 fn history_key(id: u64) -> Vec<u8> {
     [b"i".as_slice(), &id.to_be_bytes()].concat()
 }
 
-/// Key of a namespace's entry.
+/// Returns the sled key of a namespace.
 fn namespace_key(id: &str) -> Vec<u8> {
     text_key(&[b"n", id.as_bytes()])
 }
 
-/// Key of a cell's entry.
+/// Returns the sled key of a KV entry.
 fn cell_key(key: &CellKey) -> Vec<u8> {
     text_key(&[b"v", &[key.table as u8], key.name.as_bytes()])
 }
 
-/// Key of a chunk. Sorts after its entry and before the next one: [`text_key`] leaves no zero
-/// byte in a key, and keys with a number have one length.
+/// Returns the sled key of a chunk. It sorts between its entry and the next one, because
+/// [`text_key`] leaves no zero byte in a key and numeric keys have a fixed length.
 pub(super) fn chunk_key(entry: &[u8], index: u32) -> Vec<u8> {
     [entry, &[0], &index.to_be_bytes()].concat()
 }
 
-/// Key of the entry that a change is about.
+/// Returns the sled key that a change affects.
 pub(super) fn key_of_change(change: &RowChange) -> Vec<u8> {
     match change {
         RowChange::Config(key, _) => config_key(key),
@@ -97,13 +99,13 @@ pub(super) fn key_of_change(change: &RowChange) -> Vec<u8> {
     }
 }
 
-/// Key and row of a change; no row when it removes.
+/// Returns the key and encoded row of a change. The row is `None` for a deletion.
 pub(super) fn entry_of(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
     let row = match change {
         RowChange::Config(key, kept) => kept.as_ref().map(|kept| config::row(key, kept)),
         RowChange::Origin(id, kept) => kept.as_ref().map(|kept| origin::row(*id, kept)),
         RowChange::Gray(key, _, kept) => kept.as_ref().map(|kept| gray::row(key, kept)),
-        // Not in sled.
+        // History is not stored in sled.
         RowChange::History(..) => None,
         RowChange::Namespace(_, kept) => kept.as_ref().map(|kept| namespace::row(kept)),
         RowChange::Cell(key, kept) => kept.as_ref().map(|kept| cell::row(key, kept)),
@@ -111,7 +113,7 @@ pub(super) fn entry_of(change: &RowChange) -> (Vec<u8>, Option<Bytes>) {
     (key_of_change(change), row)
 }
 
-/// What holds of all entries together.
+/// The count and combined checksum of all entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Totals {
     rows: u64,
@@ -130,8 +132,8 @@ impl Totals {
     }
 }
 
-/// One entry's share of the sum: the checksums of its key and of both, mixed so that the shares of
-/// several do not cancel out.
+/// Returns an entry's contribution to the combined checksum. The key's and the entry's checksums
+/// are mixed, so that contributions do not cancel out.
 fn share(entry: &[u8], crc: u32) -> u64 {
     let mut mixed = u64::from(crc32c::crc32c(entry)) << 32 | u64::from(crc);
     mixed = (mixed ^ (mixed >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -139,7 +141,7 @@ fn share(entry: &[u8], crc: u32) -> u64 {
     mixed ^ (mixed >> 33)
 }
 
-/// The header row read back.
+/// The decoded header entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeaderRow {
     pub(super) totals: Totals,
@@ -172,7 +174,7 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     bytes.split_first_chunk().map(|(first, rest)| (u64::from_be_bytes(*first), rest))
 }
 
-/// An entry's value, taken apart.
+/// The decoded value of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryValue<'a> {
     pub(super) crc: u32,
@@ -181,9 +183,9 @@ pub(super) struct EntryValue<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body<'a> {
-    /// The row.
+    /// The row is stored inline.
     Whole(&'a [u8]),
-    /// Its length, and the number of keys that follow with its parts.
+    /// The row's length, and the number of chunk keys that follow.
     Chunked { length: u32, chunks: u32 },
 }
 
@@ -219,12 +221,12 @@ const fn chunks_of(length: u32) -> u32 {
     length.div_ceil(CHUNK_BYTES_U32)
 }
 
-/// Checksum of an entry: over its key and its whole row.
+/// Returns the checksum of an entry's key and complete row.
 pub(super) fn entry_crc(entry: &[u8], row: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(entry), row)
 }
 
-/// Adds one change of an entry to `batch`. `old` is the value that the tree holds for it.
+/// Adds a write or deletion to `batch`. `old` is the entry's current value in the tree.
 pub(super) fn put(
     batch: &mut sled::Batch,
     totals: &mut Totals,
@@ -275,7 +277,7 @@ fn insert(
     Ok(chunks)
 }
 
-/// Key of the entry that keeps an encoded row.
+/// Returns the sled key for an encoded row.
 pub(super) fn key_of(row: Bytes) -> Result<Vec<u8>, Fault> {
     let row = wire::Row::decode(row).map_err(RecordError::from)?;
     match row.row.ok_or(RecordError::UnknownKind)? {

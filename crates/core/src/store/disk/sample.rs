@@ -1,4 +1,4 @@
-//! Histories for the tests of the copy on disk and of the snapshot file.
+//! Command fixtures for the on-disk store and snapshot file tests.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ fn gray(number: u32, content: Bytes) -> Command {
     })
 }
 
-/// Something of a rarer kind, on few keys.
+/// Returns one of the less common commands, on a small set of keys.
 fn other(number: u8, content: Bytes) -> Command {
     let cell = CellKey::new(Table::Lock, if number % 16 < 8 { "a" } else { "b" });
     let write =
@@ -78,7 +78,7 @@ pub(in crate::store) fn remove(number: u32) -> Command {
     Command::Remove(Remove::new(key(number), Writer::default()))
 }
 
-/// Bytes that do not compress.
+/// Returns deterministic, incompressible bytes.
 pub(in crate::store) fn noise(seed: u64, length: usize) -> Bytes {
     let mut state = seed.wrapping_mul(2).wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut next = || {
@@ -96,7 +96,7 @@ pub(in crate::store) fn command() -> impl Strategy<Value = Command> {
         5 => (0..8_u32, any::<u64>(), length)
             .prop_map(|(number, seed, length)| publish(number, noise(seed, length))),
         2 => (0..8_u32).prop_map(remove),
-        // From here on there is history.
+        // Level 3 enables the history.
         1 => Just(Command::Raise { level: 3 }),
         1 => (0..3_u32, any::<u64>(), 0..9_000_usize)
             .prop_map(|(number, seed, length)| gray(number, noise(seed, length))),
@@ -104,7 +104,7 @@ pub(in crate::store) fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Applies commands and says what the disk is told.
+/// Applies commands to a store and produces the matching disk batches.
 #[derive(Default)]
 pub(in crate::store) struct Feed {
     pub(in crate::store) store: Arc<Store>,
@@ -152,7 +152,7 @@ pub(in crate::store) fn assert_same(got: &State, want: &State) {
     assert!(whole_history(got) == whole_history(want), "history differs");
 }
 
-/// All history records, read.
+/// Reads all history entries with their payloads.
 pub(in crate::store) fn whole_history(state: &State) -> Vec<Arc<History>> {
     state.all_history().map(|stub| stub.read().unwrap()).collect()
 }

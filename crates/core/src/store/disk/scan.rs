@@ -1,9 +1,9 @@
-//! Reading the whole directory once, at the start.
+//! Loads the sled directory at startup.
 //!
-//! In slices, and sled is closed before what a slice holds is put into the state. sled's cache
-//! drops nothing before a page's shard of it saw 64 accesses, whatever its capacity, and a scan
-//! touches each page once: it would keep the whole directory in memory. And what is kept for good
-//! would be allocated between what is freed, page for page.
+//! The scan reads one slice at a time, and closes sled before adding the slice to the state. sled's
+//! cache evicts nothing until a shard has had 64 accesses, regardless of capacity. A scan touches
+//! each page once, so the entire directory would stay in memory. Long-lived state would also be
+//! allocated between cache pages and fragment the heap.
 
 use std::fs;
 use std::ops::{Bound, Range};
@@ -16,12 +16,12 @@ use super::tree::{applied_of, header_of, open_db};
 use super::{DiskOptions, Fault, past};
 use crate::store::{State, StateBuilder};
 
-/// Least and most bytes of a slice.
+/// Minimum and maximum size of a slice, in bytes.
 const SLICE_BYTES: (u64, u64) = (8 * 1024 * 1024, 64 * 1024 * 1024);
-/// Slices that a large directory is read in.
+/// Target number of slices for a large directory.
 const SLICES: u64 = 16;
 
-/// Reads the whole directory.
+/// Loads the state from a directory.
 pub(super) fn read(dir: &Path, options: &DiskOptions) -> Result<State, Fault> {
     let (least, most) = SLICE_BYTES;
     let slice = fs::metadata(dir.join("db"))?.len() / SLICES;
@@ -63,7 +63,8 @@ pub(super) fn read_sliced(dir: &Path, options: &DiskOptions, slice: u64) -> Resu
     Ok(builder.finish(&header)?)
 }
 
-/// The chunks that follow an entry, joined. Memory grows with what is read, not with `length`.
+/// Joins the chunks that follow an entry. Allocates for the data actually read, not for the
+/// unverified `length`.
 fn gather(scan: &mut Scan<'_>, entry: &[u8], length: u32, chunks: u32) -> Result<Bytes, Fault> {
     let mut row = Vec::new();
     for index in 0..chunks {
@@ -82,11 +83,11 @@ fn gather(scan: &mut Scan<'_>, entry: &[u8], length: u32, chunks: u32) -> Result
 /// A key and its value.
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// Neighbouring entries, one after the other.
+/// A range of consecutive entries in one buffer.
 #[derive(Default)]
 struct Slice {
     bytes: Vec<u8>,
-    /// Where each key and value lies.
+    /// The ranges of each key and value within `bytes`.
     entries: Vec<(Range<usize>, Range<usize>)>,
 }
 
@@ -103,7 +104,7 @@ impl Slice {
     }
 }
 
-/// All entries in the order of their keys.
+/// A cursor over all entries in key order.
 struct Scan<'a> {
     dir: &'a Path,
     options: &'a DiskOptions,
@@ -124,7 +125,7 @@ impl Scan<'_> {
 
     fn read_slice(&mut self) -> Result<(), Fault> {
         let last = self.held.entries.len().checked_sub(1).and_then(|last| self.held.get(last));
-        // Nothing sorts before the empty key, and no entry has it.
+        // The empty key sorts first, and no entry uses it.
         let last = last.map(|(key, _)| key.to_vec()).unwrap_or_default();
         self.held = Slice::default();
         self.next = 0;

@@ -1,6 +1,5 @@
-//! What was written comes back, whatever happens to the disk, and what is no store of this release
-//! is noticed. Killed processes and damaged directories: [`damage`]; the history: [`past`], and how it
-//! is cleaned: [`cleaning`].
+//! Tests of the on-disk store: round trips, disk failures and invalid directories. See [`damage`]
+//! for crashes and corruption, [`past`] for history, and [`cleaning`] for history compaction.
 
 mod cleaning;
 mod damage;
@@ -42,13 +41,13 @@ fn copy(from: &Path, to: &Path) {
         if entry.path().is_dir() {
             copy(&entry.path(), &target);
         } else {
-            // A running sled may have just removed it.
+            // A running sled may have just deleted the file.
             drop(fs::copy(entry.path(), target));
         }
     }
 }
 
-/// Keys in the tree, and whether sled made files outside of its log.
+/// Returns the number of keys in the tree and the number of blob files outside sled's log.
 fn raw(dir: &Path) -> (usize, usize) {
     let db = sled::open(dir).unwrap();
     let blobs = fs::read_dir(dir.join("blobs")).unwrap().count();
@@ -109,7 +108,7 @@ proptest! {
         let dir = home.path().join("sled");
         let mut tree = Tree::create(&dir, &options()).unwrap();
         let (mut feed, mut before) = (Feed::default(), State::default());
-        // In many batches, then in one.
+        // Write in many batches at first, and finally in one.
         for (commands, batch_bytes) in [(first, 1000), (second, 10_000), (third, u64::MAX)] {
             for command in commands {
                 feed.step(command);
@@ -139,7 +138,7 @@ async fn large_rows_are_cut_and_their_chunks_go_with_them() {
     let feed = written(&dir, commands.clone()).await;
     assert_same(&load(&dir), &feed.state());
     let (keys, blobs) = raw(&dir);
-    // Eight configurations of an entry and 114 chunks, three origins, header and format.
+    // Eight configs with one entry and 114 chunks each, three origins, the header and the format.
     assert_eq!((keys, blobs), (8 * 115 + 3 + 2, 0));
 
     let home = tempfile::tempdir().unwrap();
@@ -156,13 +155,13 @@ fn a_scan_goes_on_where_a_slice_ended() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("sled");
     let feed = run(async { written(&dir, (0..60).map(nth).collect()).await });
-    // Within chunks, between them, and after each key.
+    // Slices end after every key, within a chunked row, and between rows.
     for slice in [1, 5_000, 6_144, 40_000] {
         assert_same(&scan::read_sliced(&dir, &options(), slice).unwrap(), &feed.state());
     }
 }
 
-/// The history that [`killed_child`] writes: what index `index` did.
+/// Returns the command at log index `index` of a deterministic workload.
 fn nth(index: u64) -> Command {
     let number = u32::try_from(index * 7 % 50).unwrap();
     match index % 11 {
@@ -176,7 +175,7 @@ fn nth(index: u64) -> Command {
 async fn a_fault_suspends_until_a_rebuild() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("sled");
-    // sled's log cannot be opened.
+    // A directory in place of sled's log makes the open fail.
     fs::create_dir_all(dir.join("db")).unwrap();
     let disk = Disk::open(&dir, &options(), &State::default()).unwrap();
     let mut feed = Feed::default();
@@ -260,7 +259,7 @@ async fn a_rebuild_replaces_all() {
     assert_eq!(names, ["sled"]);
 }
 
-/// Much more than the queue holds is submitted while a rebuild cannot go on.
+/// Submits far more than the queue holds while a rebuild is blocked.
 #[tokio::test]
 async fn issue_13_apply_does_not_wait_for_a_rebuild() {
     let home = tempfile::tempdir().unwrap();
@@ -279,7 +278,9 @@ async fn issue_13_apply_does_not_wait_for_a_rebuild() {
             disk.submit(feed.step(publish(index % 50, noise(index.into(), 40_000)))).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), applying).await.expect("apply waits");
+    tokio::time::timeout(Duration::from_secs(60), applying)
+        .await
+        .expect("apply must not wait for the rebuild");
     assert_eq!(disk.written(), None);
     disk.shared.held.store(false, Ordering::Release);
     disk.submit(feed.step(publish(7, Bytes::from_static(b"after")))).await;
@@ -288,7 +289,7 @@ async fn issue_13_apply_does_not_wait_for_a_rebuild() {
     assert_same(&load(&dir), &feed.state());
 }
 
-/// At the end nobody waits for much that is still to be written: the next start does it.
+/// Shutdown does not wait for a rebuild. The next start repeats it.
 #[tokio::test]
 async fn closing_gives_a_rebuild_up() {
     let home = tempfile::tempdir().unwrap();
@@ -312,7 +313,7 @@ async fn the_queue_is_bounded_by_count_and_by_bytes() {
     let disk = Disk::open(&dir, &small, &State::default()).unwrap();
     let mut feed = Feed::default();
     for number in 0..100 {
-        // Every tenth is larger than the whole queue.
+        // Every tenth batch is larger than the queue.
         let length = if number % 10 == 0 { 20_000 } else { 700 };
         disk.submit(feed.step(publish(number, noise(number.into(), length)))).await;
         let lag = disk.lag();
@@ -327,7 +328,7 @@ async fn the_queue_is_bounded_by_count_and_by_bytes() {
 
 #[test]
 fn interrupted_swaps_are_finished() {
-    // Which directories a crash left, and which one is loaded.
+    // Each case lists the directories that a crash left, and the one that must be loaded.
     for (left, want) in [
         (&["", ".new"][..], ""),
         (&["", ".new", ".old"], ""),
@@ -400,7 +401,7 @@ fn a_newer_format_is_unusable() {
 
 #[test]
 fn rows_of_another_time_are_noticed() {
-    // Behind the header's back: what sled itself would hold for undamaged.
+    // Edit entries without updating the header. sled itself sees no corruption.
     type Edit = fn(&sled::Db);
     let edits: [Edit; 5] = [
         |db| drop(db.remove([b"o".as_slice(), &1_u64.to_be_bytes()].concat()).unwrap()),

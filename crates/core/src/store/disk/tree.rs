@@ -1,4 +1,4 @@
-//! sled itself: opened and written, and every panic of it caught.
+//! The sled wrapper: opens and writes the database, and catches its panics.
 
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,18 +16,19 @@ use crate::crash;
 use crate::store::{RowChange, State, Stub};
 use crate::wire;
 
-/// sled's own period of writing what its buffers hold.
+/// Interval of sled's background flush.
 const FLUSH_EVERY_MS: u64 = 500;
-/// A handle that was just dropped may hold sled's lock a little longer: its I/O threads have it, and
-/// tell nobody when they let it go. Two seconds in all, then opening fails.
+/// After a handle is dropped, sled's I/O threads can hold the file lock briefly, and release it
+/// without notice. Opening retries for two seconds in total.
 const LOCK_TRIES: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
-/// Of the history, beyond what may lie there before it is cleaned.
+/// History bytes above the compaction threshold at which compaction becomes urgent.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Runs something that calls sled, which answers much of what it does not expect with a panic.
+/// Runs code that calls sled, and converts a panic into an error. sled panics on many unexpected
+/// conditions.
 pub(super) fn guarded<T>(run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
-    // Whatever a panic leaves half done is given up: sled is closed after every fault.
+    // Unwinding is safe here, because sled is closed after every error.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|cause| {
         let text = cause
             .downcast_ref::<String>()
@@ -41,27 +42,28 @@ pub(super) fn guarded<T>(run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fa
 /// An open sled directory.
 pub(super) struct Tree {
     db: sled::Db,
-    /// sled's log, opened a second time: sled's own flush does not reach through the disk's cache.
+    /// A second handle to sled's log, for syncing. sled's own flush does not flush the disk's
+    /// cache.
     log: File,
     totals: Totals,
     applied: Option<u64>,
     past: PastFiles,
-    /// Bytes of history that were written since somebody asked.
+    /// History bytes written since the last call to [`Tree::take_grown`].
     grown: u64,
 }
 
-/// What there is to do beside writing.
+/// The urgency of history compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Chores {
     Nothing,
-    /// The history takes more room than it should.
+    /// The history files use more space than they should.
     Due,
-    /// It takes far too much.
+    /// The history files use far too much space.
     Overdue,
 }
 
 impl Tree {
-    /// Opens a directory that was written before, and its history up to a log index.
+    /// Opens an existing directory. `history` opens the history files up to the applied log index.
     pub(super) fn open(
         dir: &Path,
         options: &DiskOptions,
@@ -74,7 +76,7 @@ impl Tree {
         Ok(Self { db, log: log_of(dir)?, totals, applied, past, grown: 0 })
     }
 
-    /// Creates a directory, to be filled by [`Self::stage`] and ended by [`Self::write`].
+    /// Creates a directory. Fill it with [`Self::stage`] and finish with [`Self::write`].
     pub(super) fn create(dir: &Path, options: &DiskOptions) -> Result<Self, Fault> {
         let db = open_db(dir, options)?;
         let past = PastFiles::create(dir, options.history_file_bytes)?;
@@ -82,12 +84,12 @@ impl Tree {
         Ok(Self { db, log, totals, applied: None, past, grown: 0 })
     }
 
-    /// Closes sled alone.
+    /// Closes sled and returns the history files, still open.
     pub(super) fn into_history(self) -> PastFiles {
         self.past
     }
 
-    /// Log index of the last entry that is written here.
+    /// Returns the index of the last log entry written to this tree.
     pub(super) const fn applied(&self) -> Option<u64> {
         self.applied
     }
@@ -106,14 +108,14 @@ impl Tree {
                 }
                 continue;
             }
-            // The insert would read the same node: asking for the old value costs no I/O.
+            // The insert reads the same node, so fetching the old value costs no extra I/O.
             let old = self.db.get(entry)?;
             let (_, row) = rows::entry_of(change);
             rows::put(&mut batch, &mut totals, entry, row.as_deref(), old.as_deref())?;
         }
         batch.insert(FORMAT_KEY, &FORMAT.to_be_bytes());
         batch.insert(HEADER_KEY, HeaderRow::encode(totals, pending.header()));
-        // Before the header that covers them.
+        // Write the history records before the header that covers them.
         let before = self.past.bytes();
         self.past.commit()?;
         self.grown += self.past.bytes() - before;
@@ -122,7 +124,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Adds a row that is not there yet, without a header: a directory of its own, not yet in use.
+    /// Adds a new row without updating the header. Only for a directory that is not yet in use.
     pub(super) fn stage(
         &mut self,
         batch: &mut sled::Batch,
@@ -132,7 +134,7 @@ impl Tree {
         rows::put(batch, &mut self.totals, entry, Some(row), None)
     }
 
-    /// Adds a history record in the same way. Whether some were written.
+    /// Buffers a history entry during a rebuild. Returns whether the buffer was written.
     pub(super) fn stage_history(&mut self, stub: &Arc<Stub>, index: u64) -> Result<bool, Fault> {
         self.past.stage(stub, index)
     }
@@ -141,12 +143,12 @@ impl Tree {
         Ok(self.db.apply_batch(batch)?)
     }
 
-    /// Has the history of this state and no other, but for a header that covers it.
+    /// Makes the history files match `state`. The caller must then write a header that covers them.
     pub(super) fn settle_history(&mut self, state: &State) -> Result<(), Fault> {
         self.past.settle(state.all_history(), state.applied_index())
     }
 
-    /// What [`Self::tidy`] would do.
+    /// Returns how urgently [`Self::tidy`] needs to run.
     pub(super) fn chores(&self) -> Chores {
         let (bytes, most) = (self.past.bytes(), self.past.most_bytes());
         if bytes > most + OVERDUE_BYTES {
@@ -158,19 +160,20 @@ impl Tree {
         }
     }
 
-    /// Bytes of history that were written since the last call.
+    /// Returns the history bytes written since the last call.
     pub(super) const fn take_grown(&mut self) -> u64 {
         std::mem::replace(&mut self.grown, 0)
     }
 
-    /// One step towards less room for the history: frees some, or copies up to so many bytes.
+    /// Runs one compaction step: frees part of an unlinked file, or copies about `most` bytes.
     pub(super) fn tidy(&mut self, most: u64) -> Result<(), Fault> {
         let is_freed = self.past.free()?;
         if !is_freed
             && self.past.bytes() > self.past.most_bytes()
             && self.past.empty_oldest(most)?
         {
-            // A header that is older than a file's last removals would miss their records.
+            // Sync the header first. An older header would expect entries that the deleted file
+            // held.
             self.db.flush()?;
             self.log.sync_data()?;
             self.past.sync()?;
@@ -184,7 +187,7 @@ impl Tree {
     pub(super) fn sync(&self, dir: &Path) -> Result<(), Fault> {
         self.db.flush()?;
         self.log.sync_data()?;
-        // The files beside the log and their names.
+        // Also sync the other files and the directory entries.
         Ok(folder::sync_tree(dir)?)
     }
 }
@@ -212,8 +215,8 @@ fn log_of(dir: &Path) -> Result<File, Fault> {
     Ok(File::options().read(true).write(true).open(dir.join("db"))?)
 }
 
-/// The header. Each directory has one from its first batch on: without it, sled lost all and
-/// calls it a new one.
+/// Reads the header, which every directory has after its first batch. A missing header means that
+/// sled lost its data and created an empty database.
 pub(super) fn header_of(db: &sled::Db) -> Result<HeaderRow, Fault> {
     let format =
         db.get(FORMAT_KEY)?.ok_or(Fault::Malformed("store: the format version is missing"))?;

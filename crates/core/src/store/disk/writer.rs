@@ -1,7 +1,8 @@
-//! The disk thread: merges what apply submitted and writes it in one batch with its header.
+//! The disk writer thread. It merges submitted batches and writes them atomically with their
+//! header.
 //!
-//! A fault of sled never reaches the owner as an error. The thread closes sled, says so once, and
-//! goes on emptying the queue until the owner gives it a state to rebuild from.
+//! A sled error is never returned to apply. The thread closes sled, logs the error, and keeps
+//! draining the queue until a rebuild is requested.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -20,26 +21,26 @@ use super::{Batch, DiskError, DiskOptions, Fault, change_bytes, folder, rows};
 use crate::crash;
 use crate::store::{RowChange, Store, Stub};
 
-/// Without a batch for so long, the disk is free for housekeeping.
+/// Time without a batch after which the disk is considered idle.
 const QUIET: Duration = Duration::from_millis(100);
-/// Least and most that is copied at a time to clean the history.
+/// Minimum and maximum bytes copied per history compaction step.
 const COPIED_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
-/// Log entries after which the next member may clean.
+/// Length of one member's compaction turn, in log entries.
 const TURN_ENTRIES: u64 = 4096;
-/// [`Shared::written`] when nothing is.
+/// The value of [`Shared::written`] before anything is written.
 const NOTHING: u64 = u64::MAX;
 
-/// What the handle and the thread both see.
+/// State shared by the handle and the writer thread.
 pub(super) struct Shared {
     pub(super) queue: Queue,
     suspended: AtomicBool,
     written: AtomicU64,
-    /// Whose turn it is to clean: this node's place among the members, and their number.
+    /// This node's position among the members, and their number. Determines its compaction turns.
     turn: Mutex<(u64, u64)>,
     /// Makes the next writes fail.
     #[cfg(test)]
     pub(super) full: AtomicBool,
-    /// Keeps a rebuild from going on.
+    /// Blocks a rebuild in progress.
     #[cfg(test)]
     pub(super) held: AtomicBool,
 }
@@ -70,7 +71,7 @@ impl Shared {
         *self.turn.lock() = (place, members.max(1));
     }
 
-    /// Ends with the queue, which tells nobody but its reader when it closes.
+    /// Blocks while `held` is set. Polls, because closing the queue wakes only its consumer.
     #[cfg(test)]
     pub(super) fn wait_while_held(&self) {
         while self.held.load(Ordering::Acquire) && !self.queue.is_closed() {
@@ -79,7 +80,7 @@ impl Shared {
     }
 }
 
-/// Changes of several batches, the last one of each key, and the last header.
+/// Merged batches: the last change to each key, and the last header.
 #[derive(Default)]
 pub(super) struct Pending {
     changes: BTreeMap<Vec<u8>, RowChange>,
@@ -125,16 +126,17 @@ pub(super) struct DiskWriter {
     dir: PathBuf,
     options: DiskOptions,
     shared: Arc<Shared>,
-    /// Taken from the queue and not yet handled.
+    /// Messages taken from the queue but not yet handled.
     inbox: VecDeque<Message>,
     pending: Pending,
     tree: Option<Tree>,
-    /// Batches up to this log index may still come, and are written: a rebuild had them.
+    /// The log index that the last rebuild included. Batches up to it can still arrive, and are
+    /// skipped.
     covered: Option<u64>,
 }
 
 impl Drop for DiskWriter {
-    /// Whatever ended the thread: nobody is to wait for it.
+    /// Closes the queue, so that no caller waits for a thread that has exited.
     fn drop(&mut self) {
         self.shared.queue.close();
     }
@@ -261,7 +263,7 @@ impl DiskWriter {
         }
     }
 
-    /// Stops using sled.
+    /// Logs `fault` and stops using sled.
     fn suspend(&mut self, fault: &Fault) {
         if matches!(fault, Fault::Closing) {
             tracing::info!(
@@ -298,8 +300,8 @@ impl DiskWriter {
         is_covered
     }
 
-    /// Writes anew what the store holds. Whatever is submitted until the store is looked at for the last
-    /// time is in it, so that apply need not wait.
+    /// Rebuilds the directory from `store`. The final diff includes all batches submitted before
+    /// it, so those are dropped and apply does not wait.
     fn rebuild(&mut self, store: &Store) {
         self.pending = Pending::default();
         self.close();
@@ -317,14 +319,15 @@ impl DiskWriter {
         self.covered = self.tree.as_ref().and_then(Tree::applied);
     }
 
-    /// How long to wait for batches where there is something else to do.
+    /// Returns how long to wait for a batch before running compaction, or `None` if no compaction
+    /// is needed.
     fn quiet(&self) -> Option<Duration> {
         let tree = self.tree.as_ref()?;
         (tree.chores() != Chores::Nothing).then_some(QUIET)
     }
 
-    /// Cleans a little of the history, in step with what is written. While there are writes the members
-    /// take turns, for a write waits for the quickest of them and not for all.
+    /// Runs one history compaction step, sized to the recent write rate. Under load the members
+    /// take turns, because a write waits only for the fastest quorum.
     fn tidy(&mut self, is_quiet: bool) {
         let Some(tree) = &mut self.tree else { return };
         let (place, members) = *self.shared.turn.lock();

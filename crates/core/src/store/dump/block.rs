@@ -1,11 +1,11 @@
-//! One block as bytes.
+//! Encoding of snapshot blocks.
 
 use std::io;
 
 const RAW: u8 = 0;
 const ZSTD: u8 = 1;
 
-/// Length, checksum and flags of a block, as read and not yet believed.
+/// The length, checksum and flags of a block, not yet verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockHead {
     pub(super) length: usize,
@@ -18,7 +18,7 @@ fn crc_of(length: u32, flags: u8, data: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, &[flags]), data)
 }
 
-/// Appends a block to `out`: compressed when that makes it shorter.
+/// Appends a block to `out`, compressed if that makes it smaller.
 pub(super) fn encode(
     data: &[u8],
     zstd: &mut zstd::bulk::Compressor<'_>,
@@ -35,8 +35,8 @@ pub(super) fn encode(
 }
 
 impl BlockHead {
-    /// Reads the checksum and flags that follow a length. `limit` bounds what `length` may ask
-    /// for before anything is allocated.
+    /// Decodes the checksum and flags that follow a length. Checks `length` against `limit` before
+    /// anything is allocated.
     pub(super) fn decode(length: u32, rest: [u8; 5], limit: usize) -> Result<Self, &'static str> {
         let [a, b, c, d, flags] = rest;
         let length = usize::try_from(length).map_err(|_| "invalid block length")?;
@@ -49,7 +49,7 @@ impl BlockHead {
         Ok(Self { length, crc: u32::from_le_bytes([a, b, c, d]), flags })
     }
 
-    /// Checks a block's data and decompresses it to at most `limit` bytes.
+    /// Verifies a block's checksum and decompresses it to at most `limit` bytes.
     pub(super) fn open(
         self,
         data: Vec<u8>,

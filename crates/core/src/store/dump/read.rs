@@ -1,4 +1,4 @@
-//! Reading a snapshot file: nothing of it is returned before all of it is verified.
+//! Reads snapshot files. A state is returned only after the entire file is verified.
 
 use std::fs::File;
 use std::hint::black_box;
@@ -16,16 +16,17 @@ use crate::files::patiently;
 use crate::store::StateBuilder;
 use crate::wire::RecordError;
 
-/// Longest header block: members are some kilobytes.
+/// Maximum size of the header block. The membership takes a few kilobytes.
 const MAX_HEAD_BYTES: usize = 16 * 1024 * 1024;
-/// Longest block of rows. Releases up to 0.2 let a row's length, four bytes at most, run over a block's end.
+/// Maximum size of a row block. Releases up to 0.2 let a row's length prefix (at most four bytes)
+/// extend past the end of a block.
 const MAX_BLOCK_BYTES: usize = BLOCK_BYTES + 3;
 
-/// Reads and verifies a whole file. Blocks. Memory: the state, one block and one row; what history
-/// records keep goes to a file without a name beside it, where one can be made.
+/// Reads and verifies a snapshot file. Blocks. Uses memory for the state, one block and one row.
+/// History payloads go to an unlinked temporary file next to `path`, if one can be created.
 ///
 /// # Errors
-/// [`DumpError`]; nothing was read then.
+/// Returns [`DumpError`] if the file is unreadable, corrupt or from a newer release.
 pub fn read(path: &Path) -> Result<(State, DumpInfo), DumpError> {
     let file = patiently(|| File::open(path)).map_err(DumpError::io(path, "open"))?;
     let mut builder = StateBuilder::beside(path);
@@ -46,11 +47,11 @@ pub fn read(path: &Path) -> Result<(State, DumpInfo), DumpError> {
     Ok((state, info))
 }
 
-/// Verifies a whole file as [`read`] does, but for the rows' contents. `pace` is told of each mebibyte
-/// as [`super::write`] tells it: its error ends the reading.
+/// Verifies a file like [`read`], but does not decode the rows. Calls `pace` with the byte count
+/// after each MiB; an error from `pace` aborts the read.
 ///
 /// # Errors
-/// [`DumpError`].
+/// Returns [`DumpError`] if the file is unreadable, corrupt or from a newer release.
 pub fn verify(
     path: &Path,
     pace: impl FnMut(usize) -> io::Result<()>,
@@ -60,17 +61,17 @@ pub fn verify(
     Reader::new(paced, path)?.all(|_| Ok(())).map(|(info, _)| info)
 }
 
-/// Reads what a file says of itself; only that part is verified.
+/// Reads and verifies only the header of a snapshot file.
 ///
 /// # Errors
-/// [`DumpError`].
+/// Returns [`DumpError`] if the header is unreadable, corrupt or from a newer release.
 pub fn head(path: &Path) -> Result<DumpHead, DumpError> {
     let file = patiently(|| File::open(path)).map_err(DumpError::io(path, "open"))?;
     Reader::new(file, path)?.head()
 }
 
-/// Reads these bytes as a file, as a block, and as rows: for fuzzing, which only wants to see it
-/// come back.
+/// Fuzzing entry point: parses `bytes` as a file, as a block and as rows. It must return without
+/// panicking.
 #[doc(hidden)]
 pub fn fuzz_block(bytes: &[u8]) {
     let path = Path::new("fuzz");
@@ -92,11 +93,11 @@ pub fn fuzz_block(bytes: &[u8]) {
     black_box(rows.feed(bytes, &mut take).is_ok());
 }
 
-/// A file that is read no faster than it may be.
+/// A file reader throttled by a callback.
 struct Paced<P> {
     file: File,
     pace: P,
-    /// Read since the pace was told.
+    /// Bytes read since the last call to `pace`.
     bytes: usize,
 }
 
@@ -120,7 +121,7 @@ struct Reader<'a, R> {
     path: &'a Path,
     zstd: zstd::bulk::Decompressor<'static>,
     hash: Md5,
-    /// Bytes read, and where the block or field that is being read began.
+    /// Bytes read so far. `began` is the start of the current block or field.
     offset: u64,
     began: u64,
 }
@@ -153,7 +154,7 @@ impl<'a, R: Read> Reader<'a, R> {
         Ok(array)
     }
 
-    /// As [`Self::array`], of a part that the hash covers.
+    /// Reads `N` bytes and adds them to the file hash.
     fn hashed<const N: usize>(&mut self) -> Result<[u8; N], DumpError> {
         let array = self.array()?;
         self.hash.update(array);
@@ -173,7 +174,7 @@ impl<'a, R: Read> Reader<'a, R> {
         DumpHead::decode(data.into()).map_err(|_| self.corrupt("invalid header"))
     }
 
-    /// The next block's data, `None` at their end.
+    /// Returns the next block's data, or `None` after the last block.
     fn block(&mut self, limit: usize) -> Result<Option<Vec<u8>>, DumpError> {
         self.began = self.offset;
         let length = u32::from_le_bytes(self.hashed()?);
@@ -191,7 +192,7 @@ impl<'a, R: Read> Reader<'a, R> {
         }
     }
 
-    /// Reads to the end of the file; also returns where the rows end.
+    /// Reads the entire file. Returns its summary and the offset at which the rows end.
     fn all(
         mut self,
         mut take: impl FnMut(Bytes) -> Result<(), &'static str>,
@@ -232,10 +233,10 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 }
 
-/// Cuts blocks into rows.
+/// Splits blocks into rows.
 #[derive(Default)]
 struct Rows {
-    /// The beginning of a row that goes on in the next block, its length before it.
+    /// The start of a row that continues in the next block, including its length prefix.
     partial: Vec<u8>,
     count: u64,
 }
@@ -248,7 +249,8 @@ impl Rows {
     ) -> Result<(), &'static str> {
         let mut rest = data;
         while !self.partial.is_empty() {
-            // Byte by byte up to the length, then all that is missing at once.
+            // Read byte by byte until the length prefix is complete, then take the rest of the row
+            // at once.
             let missing = match row_bounds(&self.partial)? {
                 Some((start, length)) => (start + length).saturating_sub(self.partial.len()),
                 None => 1,
@@ -287,10 +289,10 @@ impl Rows {
     }
 }
 
-/// Where the row at the head of these bytes begins and how long it is; `None` when its length is
-/// not there yet.
+/// Parses the length prefix at the start of `bytes`. Returns the row's offset and length, or `None`
+/// if the prefix is incomplete.
 fn row_bounds(bytes: &[u8]) -> Result<Option<(usize, usize)>, &'static str> {
-    // A varint of a row's length has at most four bytes: it stays below 2^28.
+    // A row's length is below 2^28, so its varint has at most four bytes.
     let mut length = 0;
     for (index, byte) in bytes.iter().take(4).enumerate() {
         length |= usize::from(byte & 0x7f) << (7 * index);

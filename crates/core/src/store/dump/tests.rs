@@ -1,4 +1,4 @@
-//! Round trips, and every way to damage a file.
+//! Round-trip and corruption tests of the snapshot file format.
 
 use std::fs;
 
@@ -20,7 +20,7 @@ fn dumped(state: &State) -> Vec<u8> {
     fs::read(path).unwrap()
 }
 
-/// What reading and verifying these bytes as a file says.
+/// Reads `bytes` as a snapshot file, and asserts that `verify` agrees with the result.
 fn reading(bytes: &[u8]) -> Result<State, DumpError> {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join("a.snap");
@@ -105,7 +105,7 @@ fn a_newer_version_is_named() {
 
 #[test]
 fn blocks_of_two_files_do_not_mix() {
-    // Same lengths, every block valid: only the hash of the file tells.
+    // The lengths match and every block is valid, so only the file hash can detect the mix.
     let state =
         |seed: u64| fed((0..4).map(|n| publish(n, noise(seed + u64::from(n), 900_000))).collect());
     let (one, two) = (dumped(&state(1)), dumped(&state(9)));
@@ -134,7 +134,7 @@ fn rows_run_over_blocks_and_the_writer_is_paced() {
     })
     .unwrap();
     assert_same(&read(&path).unwrap().0, &state);
-    // The noise as it is, the rest compressed, in steps of a mebibyte.
+    // The noise is stored raw and the rest is compressed. `pace` is called about once per MiB.
     assert!((13_300_000..13_500_000).contains(&info.bytes), "{}", info.bytes);
     assert!(paced.len() >= 12, "{paced:?}");
     assert!(paced.iter().all(|bytes| (1 << 20..=2 << 20).contains(bytes)), "{paced:?}");
@@ -164,8 +164,8 @@ fn a_full_disk_is_an_error() {
     assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
 }
 
-/// Two configurations. The row of the second, which has so much content, begins `room` bytes before the end of the
-/// first block.
+/// Returns a state with two configs. The second has `content_bytes` of content, and its row starts
+/// `room` bytes before the end of the first block.
 fn at_the_end_of_a_block(room: usize, content_bytes: usize) -> State {
     let content = |bytes| Bytes::from(vec![b'x'; bytes]);
     let state = |bytes| fed(vec![publish(1, content(bytes)), publish(2, content(content_bytes))]);
@@ -179,7 +179,7 @@ fn at_the_end_of_a_block(room: usize, content_bytes: usize) -> State {
     state
 }
 
-/// Bytes of the longest block of a file, unpacked.
+/// Returns the uncompressed size of a file's largest block.
 fn longest_block(file: &[u8]) -> usize {
     let (mut rest, mut longest) = (&file[12..], 0);
     while let length @ 1.. = u32::from_le_bytes(rest[..4].try_into().unwrap()) as usize {
@@ -191,10 +191,10 @@ fn longest_block(file: &[u8]) -> usize {
     longest
 }
 
-/// Readers of earlier releases take no longer ones.
+/// Earlier releases reject larger blocks.
 #[test]
 fn issue_18_no_block_is_too_long_wherever_a_row_begins() {
-    // Rows whose lengths take two, three and four bytes.
+    // Rows with length prefixes of two, three and four bytes.
     for content_bytes in [200, 20_000, 2 << 20] {
         for room in 0..6 {
             let state = at_the_end_of_a_block(room, content_bytes);

@@ -1,4 +1,4 @@
-//! Writing a state as a snapshot file.
+//! Writes snapshot files.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -18,18 +18,20 @@ use crate::removal::discard;
 use crate::store::disk::folder;
 use crate::wire::{self, exact};
 
-/// zstd's quickest: the writer shares two cores with everything else.
+/// The fastest zstd level, because the writer may share two cores with the entire server.
 const ZSTD_LEVEL: i32 = 1;
-/// Written between two syncs.
+/// Bytes written between syncs.
 const SYNC_BYTES: usize = 1024 * 1024;
 
-/// Writes a state to `path`, which is created or replaced, and syncs it. Blocks. After each
-/// mebibyte the file is synced and `pace` is told how many bytes were written since its last
-/// call: it may sleep, so that the log's syncs do not queue behind this file, and its error ends
-/// the writing. The caller then calls [`finish_rename`].
+/// Creates or replaces the snapshot file at `path` and syncs it. Blocks. The caller then calls
+/// [`finish_rename`].
+///
+/// After each MiB, syncs the file and calls `pace` with the bytes written since its last call.
+/// `pace` may sleep, so that Raft log syncs do not queue behind this file. An error from `pace`
+/// aborts the write.
 ///
 /// # Errors
-/// [`DumpError::Io`]; what was written is discarded.
+/// Returns [`DumpError::Io`] and discards the partial file.
 pub fn write(
     state: &State,
     cluster_id: u64,
@@ -47,10 +49,10 @@ pub fn write(
     result
 }
 
-/// Puts a written or received file in its place: a rename that survives a power loss.
+/// Durably renames a written or received snapshot file to its final path.
 ///
 /// # Errors
-/// [`DumpError::Io`].
+/// Returns [`DumpError::Io`] if the rename or the directory sync fails.
 pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), DumpError> {
     fs::rename(tmp, path).map_err(DumpError::io(path, "rename to"))?;
     crash::point("snapshot-named");
@@ -64,7 +66,7 @@ struct DumpWriter<P> {
     zstd: zstd::bulk::Compressor<'static>,
     bytes: u64,
     unsynced: usize,
-    /// Rows of the block that is being filled, and the block as it goes to the file.
+    /// The rows of the current block. `out` holds the encoded bytes to write.
     rows: Vec<u8>,
     out: Vec<u8>,
 }
@@ -105,7 +107,8 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
 
     fn row(&mut self, row: &Bytes) -> io::Result<()> {
         if row.len() > MAX_ROW_BYTES {
-            // No reader would take it. A snapshot that fails keeps the log from being purged.
+            // No reader would accept this row. Failing the snapshot prevents the log from being
+            // purged.
             return Err(io::Error::other(format!(
                 "a row of {} bytes exceeds the maximum row size",
                 row.len()
@@ -127,7 +130,7 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
         Ok(())
     }
 
-    /// Ends the block that is being filled.
+    /// Writes the current block, unless it is empty.
     fn full_block(&mut self) -> io::Result<()> {
         let mut rows = std::mem::take(&mut self.rows);
         if !rows.is_empty() {
@@ -143,7 +146,7 @@ impl<P: FnMut(usize) -> io::Result<()>> DumpWriter<P> {
         self.flush()
     }
 
-    /// Writes what is ready; syncs and paces.
+    /// Writes the encoded bytes, and syncs and calls `pace` when due.
     fn flush(&mut self) -> io::Result<()> {
         self.file.write_all(&self.out)?;
         self.hash.update(&self.out);

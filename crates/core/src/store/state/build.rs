@@ -1,4 +1,4 @@
-//! A state read back from its rows.
+//! Reconstructs a state from its rows.
 
 use bytes::Bytes;
 use imbl::OrdMap;
@@ -18,17 +18,17 @@ use crate::store::disk::past::Spool;
 use crate::time::{self, LogTime, Revision, SteadyTime};
 use crate::wire::{self, RecordError};
 
-/// A state that is being read from rows.
+/// A builder that loads a state row by row.
 #[derive(Debug, Default)]
 pub struct StateBuilder {
     state: State,
     configs: Vec<(GroupKey, ConfigDatum)>,
-    /// Takes in what history records keep; without it memory does.
+    /// The temporary file for history payloads. Without it, they stay in memory.
     spool: Option<Spool>,
 }
 
-/// A map with well-filled nodes. Keys that come in order split each node in halves and never
-/// fill them: of five neighbours three go in first, and two into the gaps.
+/// Builds a map with well-filled B-tree nodes. Sorted insertion would leave every node half empty,
+/// so three of every five entries are inserted first, and the other two fill the gaps.
 fn packed<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K, V> {
     let mut map = OrdMap::new();
     let mut later = Vec::with_capacity(entries.len() / 5 * 2 + 2);
@@ -44,8 +44,8 @@ fn packed<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K, V> {
 }
 
 impl StateBuilder {
-    /// For the rows of a file: what history records keep goes to another file beside it, which has no
-    /// name and ends with the state.
+    /// Creates a builder that stores history payloads in an unlinked temporary file next to `path`.
+    /// The file is freed with the state.
     pub(in crate::store) fn beside(path: &Path) -> Self {
         let spool = Spool::unnamed(path)
             .inspect_err(|error| tracing::info!(%error, "cannot create a temporary history file; loading the history into memory"))
@@ -53,7 +53,7 @@ impl StateBuilder {
         Self { spool, ..Self::default() }
     }
 
-    /// Adds a history record.
+    /// Adds a history entry.
     pub(in crate::store) fn history(&mut self, stub: Stub) -> Arc<Stub> {
         self.state.extra.add(stub.digest());
         self.state.past.read_back(stub)
@@ -69,10 +69,10 @@ impl StateBuilder {
         }
     }
 
-    /// Adds one row, as [`State::rows`] made it, in any order.
+    /// Adds one row produced by [`State::rows`]. Rows may come in any order.
     ///
     /// # Errors
-    /// [`RecordError`] when this release cannot read it.
+    /// Returns [`RecordError`] if the row is malformed or unknown to this release.
     pub fn row(&mut self, bytes: Bytes) -> Result<(), RecordError> {
         let row = wire::Row::decode(bytes)?;
         match row.row.ok_or(RecordError::UnknownKind)? {
@@ -112,10 +112,10 @@ impl StateBuilder {
         Ok(())
     }
 
-    /// Ends with the header and compares its counts and hash.
+    /// Sets the header, verifies its counts and hashes, and returns the state.
     ///
     /// # Errors
-    /// [`RecordError::Field`] when the rows are not those that the header counted.
+    /// Returns [`RecordError::Field`] if the rows do not match the header.
     pub fn finish(mut self, header: &[u8]) -> Result<State, RecordError> {
         if let Some(Err(error)) = self.spool.map(|mut file| file.commit()) {
             tracing::warn!(%error, "cannot flush the temporary history file; keeping the newest history in memory");

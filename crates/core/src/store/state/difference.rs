@@ -1,4 +1,5 @@
-//! What lies between two states, as changes for the disk. Costs what differs: the maps share the rest.
+//! Computes the row changes between two states. The maps share structure, so the cost is
+//! proportional to the difference.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use crate::key::GroupKey;
 use crate::kind::gray::{Gray, Releases};
 use crate::store::Stub;
 
-/// The key of a difference, and what the later map has there.
+/// Returns the key of a diff item and its value in the newer map.
 fn later<'a, K, V>(item: &DiffItem<'a, 'a, K, V>) -> (&'a K, Option<&'a V>) {
     match *item {
         DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
@@ -33,7 +34,7 @@ fn gray_changes(
 }
 
 impl State {
-    /// All changes but those of the history that make this state of an earlier one.
+    /// Returns the changes from `before` to this state, excluding history.
     pub(in crate::store) fn changes_since<'a>(
         &'a self,
         before: &'a Self,
@@ -54,12 +55,12 @@ impl State {
         configs.chain(origins).chain(grays).chain(namespaces).chain(cells)
     }
 
-    /// Log index of the last entry that the state includes; 0 where there is none.
+    /// Returns the index of the last applied log entry, or 0 if there is none.
     pub(in crate::store) fn applied_index(&self) -> u64 {
         self.header.applied.map_or(0, |(_, index)| index)
     }
 
-    /// The history records from an id on, oldest first.
+    /// Iterates over the history entries starting at `id`, oldest first.
     pub(in crate::store) fn history_from(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
         self.past.from(id)
     }

@@ -1,5 +1,5 @@
-//! What each command does to the state. A pure function: no clock, no chance, no failure; a refusal
-//! is a reply.
+//! Applies commands to the state. Apply is deterministic and never fails: it uses no clock or
+//! randomness, and reports a rejection in the reply.
 
 use std::sync::Arc;
 
@@ -20,16 +20,16 @@ use crate::kind::namespace::{MAX_NAMESPACES, Namespace};
 use crate::store::Stub;
 use crate::time::{LogTime, Revision};
 
-/// Most records that one command may trim, whatever it says.
+/// Maximum history entries that one command trims, regardless of its own limit.
 const MAX_TRIMMED: u32 = 10_000;
 
-/// Who wrote, and why.
+/// The attributes of a write that are recorded in the history.
 #[derive(Clone, Copy)]
 struct Author<'a> {
     writer: &'a Writer,
     cause: Cause,
     revision: Revision,
-    /// Records that the command writes.
+    /// The number of history entries that the command writes.
     parts: u32,
 }
 
@@ -38,7 +38,8 @@ fn refused(revision: Revision, outcome: Outcome) -> Applied {
     Applied { reply, ..Applied::default() }
 }
 
-/// How many records of a configuration may stay, where that is not as many as there may be anyway.
+/// Returns the per-config version limit of `trim`, if it is stricter than the limit that apply
+/// always enforces.
 fn versions_of(trim: TrimHistory) -> Option<usize> {
     Some(trim.versions as usize).filter(|versions| (1..history::MAX_VERSIONS).contains(versions))
 }
@@ -120,7 +121,7 @@ impl State {
         applied
     }
 
-    /// Inserts under the key that is already there, so that its text stays shared.
+    /// Inserts a config. Reuses the existing key, so that its string stays shared.
     fn insert(&mut self, key: &GroupKey, datum: ConfigDatum) -> GroupKey {
         if let Some((held, _)) = self.configs.get_key_value(key) {
             let held = held.clone();
@@ -148,15 +149,16 @@ impl State {
         let author = Author { writer: &remove.writer, cause: remove.cause, revision, parts };
         let kept = Kept::Formal(datum);
         self.remember(remove.key.clone(), Operation::Delete, kept, author, &mut applied);
-        // Releases are still listed then, and nobody gets them. What undoes a creation leaves them alone.
+        // Withdraw the gray releases: they stay listed, but no client receives them. Rolling back a
+        // creation leaves them active.
         if !matches!(remove.cause, Cause::Rollback { .. }) {
             self.rewithdraw(&remove.key, None, Some(self.past.last()), &mut applied);
         }
         applied
     }
 
-    /// Has the releases of a configuration that one history record withdrew, or none, be withdrawn by
-    /// another, or by none. Whether there are such.
+    /// Changes `withdrawn_by` from `before` to `after` in a config's gray releases. Returns whether
+    /// any release changed.
     fn rewithdraw(
         &mut self,
         key: &GroupKey,
@@ -187,7 +189,7 @@ impl State {
         }
     }
 
-    /// Adds a history record, from level 3 on.
+    /// Adds a history entry and evicts those over the limits. Does nothing below level 3.
     fn remember(
         &mut self,
         key: GroupKey,
@@ -276,12 +278,12 @@ impl State {
         applied
     }
 
-    /// The key with the text that the configuration has, if it is there.
+    /// Returns the stored config's key if it exists, so that the string is shared.
     fn held_key(&self, key: &GroupKey) -> GroupKey {
         self.configs.get_key_value(key).map_or_else(|| key.clone(), |(held, _)| held.clone())
     }
 
-    /// Somebody sees something else of a key: the announcer finds out who.
+    /// Emits a change event for a key. The dispatcher determines which clients are affected.
     fn tell_of(&self, key: &GroupKey, applied: &mut Applied) {
         let md5 = self.config(key).map(|datum| datum.md5());
         applied.events.push(ChangeEvent { key: key.clone(), md5 });
@@ -326,7 +328,7 @@ impl State {
         }
     }
 
-    /// All or none: each expectation is judged upon the state before the first write.
+    /// Applies a KV transaction atomically. All preconditions are checked before the first write.
     fn write_cells(&mut self, revision: Revision, writes: &[CellWrite]) -> Applied {
         let now = self.header.steady;
         let refusal = |outcome, number| Applied {
@@ -368,22 +370,22 @@ impl State {
         applied
     }
 
-    /// Whether [`Command::TrimHistory`] would remove anything. `None`: not known before
-    /// [`Self::count_beyond`].
+    /// Returns whether [`Command::TrimHistory`] would remove anything, or `None` if
+    /// [`Self::count_beyond`] must be called first.
     pub(in crate::store) fn would_trim(&self, trim: TrimHistory) -> Option<bool> {
         let is_known = versions_of(trim).is_none_or(|most| self.past.knows_beyond(most));
         is_known.then(|| !self.to_trim(TrimHistory { limit: 1, ..trim }).is_empty())
     }
 
-    /// Keeps in mind from here on which configurations have more records than this may leave. Looks at
-    /// all of them when it was another number before.
+    /// Starts tracking the configs that exceed the version limit of `trim`. Scans all configs if
+    /// the limit changed.
     pub(in crate::store) fn count_beyond(&mut self, trim: TrimHistory) {
         if let Some(most) = versions_of(trim) {
             self.past.count_beyond(most);
         }
     }
 
-    /// Ids of the records that go.
+    /// Returns the IDs of the history entries to remove.
     fn to_trim(&self, trim: TrimHistory) -> Vec<u64> {
         let limit = trim.limit.min(MAX_TRIMMED) as usize;
         let mut gone = self.written_before(trim.before, limit);
@@ -400,11 +402,12 @@ impl State {
         gone
     }
 
-    /// Ids of the oldest records, if they were written before a date.
+    /// Returns the IDs of up to `limit` of the oldest entries written before `date`.
     fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
         let (mut old, mut sure) = (Vec::new(), 0);
         for record in self.past.all().take(MAX_TRIMMED as usize) {
-            // A date to come is a clock's mistake: that record is as old as the one after it.
+            // A future timestamp comes from a wrong clock. Treat the entry as being as old as the
+            // next one.
             let is_wrong = record.time > self.header.time;
             if sure >= limit || (record.time >= date && !is_wrong) {
                 break;
@@ -430,7 +433,8 @@ impl State {
         applied
     }
 
-    /// All or none: each part is judged upon the state before the first.
+    /// Applies a multi-config change atomically. All preconditions are checked before the first
+    /// write.
     fn change_all(
         &mut self,
         revision: Revision,
@@ -448,7 +452,7 @@ impl State {
                 return Applied { reply, ..Applied::default() };
             }
         }
-        // What is removed and not there leaves no record.
+        // Removing a missing config creates no history entry.
         let is_kept = |item: &&ChangeItem| match item {
             ChangeItem::Publish(_) => true,
             ChangeItem::Remove(remove) => self.configs.contains_key(&remove.key),

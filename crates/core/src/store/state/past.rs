@@ -1,4 +1,4 @@
-//! The history records by id and by configuration.
+//! The in-memory index of history entries.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,38 +10,38 @@ use crate::kind::history::{MAX_VERSIONS, TrimHistory};
 use crate::store::Stub;
 use crate::time::LogTime;
 
-/// See the module. A clone is O(1) and independent.
+/// History entries by ID and by config. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Past {
     by_id: OrdMap<u64, Arc<Stub>>,
-    /// Ids, oldest first.
+    /// The entry IDs of each config, oldest first.
     by_key: OrdMap<GroupKey, Arc<VecDeque<u64>>>,
     beyond: Beyond,
     last: u64,
-    /// Weight of all records.
+    /// The total weight of all entries.
     bytes: u64,
     /// Sum of [`Stub::apply_weight`] over all records.
     apply_bytes: u64,
 }
 
-/// The configurations that have more records than so many. Follows from the records, and is no part of
-/// what replicas compare: it saves trimming a look at all configurations.
+/// The configs that exceed a version limit, so that trimming needs no full scan. This is derived
+/// data and not part of the state hash.
 #[derive(Debug, Clone, Default)]
 struct Beyond {
-    /// `None`: nobody has asked yet, and nothing is noted.
+    /// The tracked limit, or `None` if tracking has not started.
     versions: Option<usize>,
     keys: OrdSet<GroupKey>,
 }
 
 impl Beyond {
-    /// Told whenever a configuration has one record more,
+    /// Updates the set after a config gained a history entry.
     fn grown(&mut self, key: &GroupKey, records: usize) {
         if records.checked_sub(1).is_some_and(|before| self.versions == Some(before)) {
             self.keys.insert(key.clone());
         }
     }
 
-    /// or one less.
+    /// Updates the set after a config lost a history entry.
     fn shrunk(&mut self, key: &GroupKey, records: usize) {
         if self.versions == Some(records) {
             self.keys.remove(key);
@@ -50,7 +50,7 @@ impl Beyond {
 }
 
 impl Past {
-    /// Id of the newest record that ever was.
+    /// Returns the highest ID ever assigned.
     pub(super) const fn last(&self) -> u64 {
         self.last
     }
@@ -71,17 +71,17 @@ impl Past {
         self.by_id.values()
     }
 
-    /// In front of an id, newest first.
+    /// Iterates over the entries with an ID below `id`, newest first.
     pub(super) fn before(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
         self.by_id.range(..id).rev().map(|(_, stub)| stub)
     }
 
-    /// From an id on, oldest first.
+    /// Iterates over the entries starting at `id`, oldest first.
     pub(super) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<Stub>> {
         self.by_id.range(id..).map(|(_, stub)| stub)
     }
 
-    /// Newest first.
+    /// Iterates over a config's entries, newest first.
     pub(super) fn of<'a>(
         &'a self,
         key: &GroupKey,
@@ -90,17 +90,17 @@ impl Past {
         ids.filter_map(|id| self.by_id.get(id))
     }
 
-    /// The configurations that have more records than [`Self::count_beyond`] was told.
+    /// Iterates over the configs that exceed the limit passed to [`Self::count_beyond`].
     pub(super) fn beyond(&self) -> impl Iterator<Item = &GroupKey> {
         self.beyond.keys.iter()
     }
 
-    /// Whether [`Self::beyond`] is about this number.
+    /// Returns whether [`Self::beyond`] tracks this version limit.
     pub(super) fn knows_beyond(&self, versions: usize) -> bool {
         self.beyond.versions == Some(versions)
     }
 
-    /// Has [`Self::beyond`] be about this number.
+    /// Makes [`Self::beyond`] track this version limit.
     pub(super) fn count_beyond(&mut self, versions: usize) {
         if self.knows_beyond(versions) {
             return;
@@ -110,22 +110,22 @@ impl Past {
         self.beyond = Beyond { versions: Some(versions), keys };
     }
 
-    /// How many records the configuration has.
+    /// Returns the number of entries of a config.
     pub(super) fn count_of(&self, key: &GroupKey) -> usize {
         self.by_key.get(key).map_or(0, |ids| ids.len())
     }
 
-    /// Ids of a configuration's records, oldest first.
+    /// Iterates over the IDs of a config's entries, oldest first.
     pub(super) fn ids_of<'a>(&'a self, key: &GroupKey) -> impl Iterator<Item = u64> + use<'a> {
         self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().copied())
     }
 
-    /// Weight of all records.
+    /// Returns the total weight of all entries.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Adds the newest record; its id is [`Self::last`] + 1.
+    /// Appends an entry. Its ID must be one more than [`Self::last`].
     pub(super) fn add(&mut self, record: Arc<Stub>) {
         self.last = record.id;
         self.bytes += record.weight();
@@ -136,13 +136,13 @@ impl Past {
         self.by_id.insert(record.id, record);
     }
 
-    /// Takes one record out that must give way, as long as there are too many: of this
-    /// configuration, whose newest record was just added, or of all.
+    /// Evicts and returns the oldest entry if `key` exceeds its version limit or the history
+    /// exceeds `most_bytes`. Call it repeatedly after adding an entry for `key`.
     pub(super) fn give_way(&mut self, key: &GroupKey, most_bytes: u64) -> Option<Arc<Stub>> {
         let of_key = self.by_key.get(key).filter(|ids| ids.len() > MAX_VERSIONS);
         let oldest = of_key.and_then(|ids| ids.front().copied());
         let oldest = oldest.or_else(|| {
-            // The newest one stays, however large.
+            // The newest entry stays, however large it is.
             let is_too_much = self.apply_bytes > most_bytes && self.by_id.len() > 1;
             self.by_id.keys().next().copied().filter(|_| is_too_much)
         });
@@ -166,9 +166,9 @@ impl Past {
         (trim.limit > 0).then_some(trim)
     }
 
-    /// Adds a record that was kept, in any order.
+    /// Inserts an entry loaded from disk. Entries may come in any order.
     pub(super) fn read_back(&mut self, mut record: Stub) -> Arc<Stub> {
-        // One text for all records of a configuration.
+        // Share one key string among all entries of a config.
         if let Some((held, _)) = self.by_key.get_key_value(&record.key) {
             record.key = held.clone();
         }

@@ -1,4 +1,4 @@
-//! Cells: expectations, lifetimes, all or none.
+//! Tests of KV preconditions, TTLs and atomicity.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ fn put(name: &str, expected: Expected, lifetime_ms: Option<u64>) -> CellWrite {
     CellWrite { key: key(name), expected, fate }
 }
 
-/// Some command on a few cells, for random histories.
+/// Derives a KV command on a few keys from `number`, for property tests.
 pub(super) fn any(number: u8) -> Command {
     let name = ["a", "b", "c"][usize::from(number % 3)];
     let expected = match number % 5 {
@@ -95,8 +95,8 @@ fn a_new_cluster_is_known_by_its_mode() {
     };
     let (new, old) = (Command::Found { level: 7 }, Command::Raise { level: 5 });
     assert_eq!(found(std::slice::from_ref(&new)), (true, 7, 1));
-    assert_eq!(found(&[any(1), new.clone()]), (true, 7, 1), "somebody was faster");
-    assert_eq!(found(&[old, new]), (false, 7, 2), "an older one stays as it is");
+    assert_eq!(found(&[any(1), new.clone()]), (true, 7, 1), "another write came first");
+    assert_eq!(found(&[old, new]), (false, 7, 2), "an existing cluster gets no mode entry");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_cluster_that_was_at_work_is_not_a_new_one() {
         store.apply().proposal(Revision(at), &proposal(2, 0, Command::Found { level: 7 }));
         let has_mode = store.written(&CellKey::new(Table::Access, MODE)).is_some();
         assert_eq!((has_mode, store.feature_level()), (want, 7), "{with_config} {at}");
-        assert!(!store.has_just_begun(), "it has agreed on a level");
+        assert!(!store.has_just_begun(), "a feature level is committed");
     }
 }
 

@@ -1,8 +1,8 @@
-//! Contents that were copied before the store was locked.
+//! Tests of contents that are copied before the store is locked.
 
 use super::*;
 
-/// A long content: short ones are copied under the lock.
+/// Returns a publish that is large enough to be prepared outside the lock.
 fn long(number: u8, byte: &str, app: Option<&str>) -> Publish {
     let Command::Publish(publish) = publish(number, &byte.repeat(5000), None) else {
         unreachable!("a publish")
@@ -11,7 +11,7 @@ fn long(number: u8, byte: &str, app: Option<&str>) -> Publish {
     Publish { describe, ..publish }
 }
 
-/// Two stores that are given the same commands, the one with drafts.
+/// Two stores that receive the same commands, one prepared in advance and one not.
 #[derive(Default)]
 struct Both {
     drafted: Store,
@@ -20,7 +20,8 @@ struct Both {
 }
 
 impl Both {
-    /// Drafts all of them upon what is there, then applies them one after the other.
+    /// Prepares all commands against the current state, then applies them in order and compares the
+    /// stores.
     fn apply(&mut self, commands: Vec<Command>) {
         let proposals = (self.last + 1..).zip(commands).map(|(at, it)| (at, proposal(at, at, it)));
         let proposals: Vec<_> = proposals.collect();
@@ -43,7 +44,7 @@ fn what_was_drafted_is_what_would_have_been_written() {
     let mut both = Both::default();
     let one = |number, byte, app| Command::Publish(long(number, byte, app));
     both.apply(vec![Command::Raise { level: 5 }, one(1, "a", Some("app")), publish(2, "b", None)]);
-    // The second draft does not know of the fields that the first one writes.
+    // The second prepared entry does not see the metadata that the first one writes.
     both.apply(vec![one(1, "c", Some("other")), one(1, "d", None), remove(1), one(1, "e", None)]);
     let refused = Publish { expected: Some(ExpectedMd5::NeverEqual), ..long(1, "f", None) };
     both.apply(vec![

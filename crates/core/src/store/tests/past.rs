@@ -1,4 +1,5 @@
-//! What feature level 3 added: history, gray releases, namespaces, changes of several keys.
+//! Tests of the level 3 features: history, gray releases, namespaces and atomic multi-config
+//! changes.
 
 use super::*;
 use crate::command::{PublishGray, RemoveGray, RemoveNamespace, SetNamespace};
@@ -47,7 +48,7 @@ pub(super) fn namespace(number: u8) -> Command {
     }
 }
 
-/// A state at level 3 to which commands are given one after the other.
+/// A state at feature level 3 that applies commands in sequence.
 struct Given {
     state: State,
     last: u64,
@@ -65,7 +66,7 @@ impl Given {
         self.state.apply(Revision(self.last), &proposal(self.last, self.last, command))
     }
 
-    /// A write that says of itself that it undoes the last one in the history.
+    /// Applies `command` as a rollback of the newest history entry.
     fn undo_last(&mut self, mut command: Command) -> crate::store::Applied {
         let undone =
             Cause::Rollback { of: self.state.all_history().map(|it| it.id).max().unwrap() };
@@ -140,7 +141,7 @@ fn the_oldest_records_give_way_by_count_and_by_age() {
 fn the_oldest_records_of_all_give_way_by_their_bytes() {
     use crate::kind::history::MAX_BYTES;
     let mut given = Given::new();
-    // All releases of a content share its bytes.
+    // All gray releases share one content buffer, which keeps this test's memory low.
     let command = gray(1, rule(0), &"x".repeat(32 * 1024 * 1024));
     for _ in 0..40 {
         given.apply(command.clone());
@@ -218,7 +219,7 @@ fn who_got_a_release_sees_nothing_once_its_configuration_is_removed() {
         given.state.standing(&key(1)).md5_for(&Labels::new("10.0.0.1", "")).map(|md5| md5.0)
     };
     let of = |text: &[u8]| Some(Md5::of(text).0);
-    // Members of earlier releases do not withdraw.
+    // Below level 5 nothing is withdrawn, for compatibility with older members.
     for (level, want) in [(3, of(b"beta")), (5, None)] {
         given.apply(Command::Raise { level });
         given.apply(publish(1, "formal", None));
@@ -233,14 +234,14 @@ fn who_got_a_release_sees_nothing_once_its_configuration_is_removed() {
     assert_eq!(seen(&given), of(b"again"));
     assert_eq!(told(&given.apply(gray(1, rule(0), "beta"))), 1);
     assert_eq!(seen(&given), of(b"beta"));
-    // What undoes the removal brings it back, what undoes a creation leaves it alone.
+    // Rolling back the removal restores the gray release. Rolling back a creation leaves it active.
     given.apply(remove(1));
     assert_eq!(seen(&given), None);
     assert_eq!(told(&given.undo_last(publish(1, "again", None))), 1);
     assert_eq!(seen(&given), Some(Md5::of(b"beta").0));
     given.undo_last(remove(1));
     assert_eq!(seen(&given), Some(Md5::of(b"beta").0));
-    // Without a configuration of its own a release is for those it names.
+    // A gray release without formal content still reaches the clients that it selects.
     given.apply(gray(2, rule(0), "alone"));
     let alone = given.state.standing(&key(2)).md5_for(&Labels::new("10.0.0.1", ""));
     assert_eq!(alone, Some(Md5::of(b"alone")));

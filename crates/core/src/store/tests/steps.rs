@@ -1,4 +1,4 @@
-//! Lists that are gone through in steps.
+//! Tests of config pagination by key range.
 
 use super::{proposal, publish};
 use crate::command::Command;
@@ -26,7 +26,7 @@ fn configurations_between_keys() {
         ("", "", "a", "a/G/x"),
         ("", "b/G/y", "b", "b/G/x"),
         ("b/G/x", "", "b", "b/G/y b/H/a"),
-        // None of them is there.
+        // Neither bound exists as a key.
         ("b/G/xx", "b/G/z", "b", "b/G/y"),
         ("a/G/x", "", "b", "b/G/x b/G/y b/H/a"),
         ("b/G/x", "", "a", ""),

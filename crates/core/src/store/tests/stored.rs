@@ -1,9 +1,8 @@
-//! What earlier releases have stored and agreed upon stays as it is: hashes of the state after fixed
-//! commands, and the bytes of one record of each kind.
+//! Golden tests for compatibility with earlier releases: state hashes after fixed commands, and the
+//! encoding of each record type.
 //!
-//! The expected values are those of the releases that `tests/fixtures/make.sh` names for their levels.
-//! A changed one means that replicas of two releases differ during an upgrade, or that what is on disk
-//! is read otherwise.
+//! The expected values come from the releases listed in `tests/fixtures/make.sh`. A changed value
+//! means that replicas would diverge during an upgrade, or that stored data would be misread.
 
 use std::fmt::Write as _;
 
@@ -23,9 +22,9 @@ use crate::store::disk::past::Part;
 use crate::store::{State, StateBuilder};
 use crate::time::{LogTime, Revision, Stamp, SteadyTime};
 
-/// One record of each kind: a name, and its bytes in hexadecimal.
+/// One record of each type, as a name and hexadecimal bytes.
 const RECORDS: &str = include_str!("../../../../../tests/fixtures/records/store.txt");
-/// Of the state after the commands of each feature level.
+/// The state hash after the commands of each feature level.
 const HASHES: [&str; 7] = [
     "e7536527bca7284419c3002322c0b7bd",
     "f29f88ee43c4c7f6f298e97c10f7fd73",
@@ -35,7 +34,7 @@ const HASHES: [&str; 7] = [
     "f9021fb9215670a328a867fcd1f2c4aa",
     "bda26896887a4db397755b3eaf93cc4e",
 ];
-/// The same of a cluster that begins with its newest level, as a new one does.
+/// The state hash of a new cluster that starts at level 7.
 const NEW_HASH: &str = "cc0c86d1709aea9625f50b77f926d06d";
 
 fn key(number: u64) -> GroupKey {
@@ -109,8 +108,8 @@ fn put(table: Table, name: &str, expected: Expected, lifetime_ms: Option<u64>) -
     CellWrite { key: CellKey::new(table, name), expected, fate: Fate::Put { value, lifetime_ms } }
 }
 
-/// Each command as it may be proposed from a level on, with what they meet: refusals, what is kept from
-/// before, what expires.
+/// Returns the commands introduced at a feature level, including cases of rejection, retained
+/// metadata and expiry.
 fn commands(level: u32) -> Vec<Command> {
     let publish = |number, content| Command::Publish(publishing(number, content));
     match level {
@@ -192,7 +191,7 @@ fn commands(level: u32) -> Vec<Command> {
     }
 }
 
-/// A state and what is proposed to it, by two nodes in turn.
+/// A state that applies proposals from two alternating origins.
 #[derive(Default)]
 struct Given {
     state: State,
@@ -208,7 +207,7 @@ impl Given {
             sequence: number,
             floor: number.saturating_sub(6),
         };
-        // Stamps of two clocks.
+        // Simulate two leaders with skewed clocks.
         let date = LogTime(1000 + 3 * number - 5 * (number % 2));
         Proposal { id, time: Stamp { date, steady: SteadyTime(2 * number) }, command }
     }
@@ -221,7 +220,7 @@ impl Given {
         encode_reply(reply)
     }
 
-    /// What was applied up to a level: that level's commands last, and one proposal twice.
+    /// Applies the commands of each level up to `level`, with one duplicate proposal per level.
     fn up_to(level: u32) -> Self {
         let mut given = Self::default();
         given.state.set_membership(Bytes::from_static(b"members"));
@@ -259,7 +258,7 @@ fn each_feature_level_has_the_hash_that_it_had() {
     assert_eq!(hex(&new.state.hash()), NEW_HASH);
 }
 
-/// Numbers that are the same for ever.
+/// A xorshift generator, whose sequence must never change.
 struct Random(u64);
 
 impl Random {
@@ -301,7 +300,7 @@ fn any_command(random: &mut Random, number: u64) -> Command {
             cause: Cause::Rollback { of: random.below(number) },
             ..Remove::new(key(some), writer(some))
         }),
-        // So that configurations have as many records as they may, now and then.
+        // Pause trimming at times, so that configs reach the version limit.
         _ if number % 4000 < 2000 => Command::Publish(publish()),
         _ => Command::TrimHistory(TrimHistory {
             before: LogTime(if some < 4 { 3 * number - random.below(900) } else { 0 }),
@@ -318,14 +317,14 @@ fn thousands_of_commands_leave_the_replies_and_the_state_that_they_left() {
     let (mut seen, mut longest) = (Vec::new(), 0);
     for number in 1..=6000 {
         let command = match number {
-            // Longer at level 5 than below it.
+            // Most of the run is at level 5.
             200 => Command::Raise { level: 2 },
             300 => Command::Raise { level: 3 },
             900 => Command::Raise { level: 4 },
             1200 => Command::Raise { level: 5 },
             _ => any_command(&mut random, number),
         };
-        // A cluster below level 3 is given no command of it.
+        // Skip commands above the cluster's feature level.
         if command.level() > given.state.header().cluster.feature_level.max(2) {
             continue;
         }
@@ -333,13 +332,13 @@ fn thousands_of_commands_leave_the_replies_and_the_state_that_they_left() {
         seen.extend_from_slice(&given.state.hash());
         longest = longest.max(given.state.history_of(&key(1)).count());
         if number % 1000 == 0 {
-            // As after a restart.
+            // Reload the state from its rows, as after a restart.
             let mut builder = StateBuilder::default();
             given.state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
             given.state = builder.finish(&given.state.header_record()).unwrap();
         }
     }
-    assert_eq!(longest, MAX_VERSIONS, "nothing gave way");
+    assert_eq!(longest, MAX_VERSIONS, "the version limit was never reached");
     assert_eq!(hex(&Md5::of(&seen).0), "151bfa7987ce4a8b41d699a4eb1343c1");
 }
 
@@ -350,14 +349,14 @@ fn proposals() -> impl Iterator<Item = Proposal> {
     all.map(move |command| Proposal { id, time, command })
 }
 
-/// What was added since, with both times.
+/// Returns the level 7 proposals, which carry both timestamps.
 fn later_proposals() -> impl Iterator<Item = Proposal> {
     let id = ProposalId { origin: 1, nonce: 1, sequence: 1, floor: 1 };
     let time = Stamp { date: LogTime(1_700_000_000_000), steady: SteadyTime(300) };
     commands(7).into_iter().map(move |command| Proposal { id, time, command })
 }
 
-/// Those of the log, then those of snapshots and of the store on disk.
+/// Returns the log records, followed by the snapshot and on-disk store records.
 fn records() -> Vec<(&'static str, Bytes)> {
     let sealed = |it: Proposal| seal(it.id, it.time, &encode_command(&it.command));
     let mut records: Vec<_> = proposals().map(|it| ("command", sealed(it))).collect();
@@ -381,7 +380,7 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
     }
     let differs = written.lines().zip(RECORDS.lines()).find(|(now, then)| now != then);
     assert_eq!(differs, None, "written, expected");
-    assert!(written == RECORDS, "not as many as expected:\n{written}");
+    assert!(written == RECORDS, "the number of records differs:\n{written}");
 }
 
 #[test]

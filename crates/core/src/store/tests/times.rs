@@ -1,11 +1,11 @@
-//! Dates that wrong clocks give, and what goes by steady time whatever they say.
+//! Tests with wrong wall clocks. Expiry must depend only on monotonic cluster time.
 
 use super::*;
 use crate::kind::cell::{CellKey, CellWrite, Expected, Fate, Table};
 use crate::time::{LEVEL, SKEW_MS, SteadyTime};
 
 const HOUR: u64 = 3_600_000;
-/// Some date.
+/// An arbitrary Unix time, in milliseconds.
 const DAY: u64 = 1_750_000_000_000;
 
 struct Led {
@@ -27,7 +27,7 @@ impl Led {
         self.state.apply(Revision(self.revision), &proposal).reply.outcome
     }
 
-    /// Whether somebody else could take the lock, who has it for a minute then.
+    /// Tries to acquire the lock with a TTL of one minute, and returns whether that succeeded.
     fn take(&mut self, date: u64, steady: u64) -> bool {
         let fate = Fate::Put { value: Bytes::new(), lifetime_ms: Some(60_000) };
         let key = CellKey::new(Table::Lock, "l");
@@ -35,7 +35,7 @@ impl Led {
         self.apply(date, steady, Command::WriteCells(vec![write])) == Outcome::Done
     }
 
-    /// The date that a change gets.
+    /// Publishes a config and returns its recorded modification time.
     fn dated(&mut self, date: u64, steady: u64) -> u64 {
         self.apply(date, steady, publish(1, &self.revision.to_string(), None));
         self.state.config(&key(1)).unwrap().modified().0
@@ -54,10 +54,10 @@ fn a_clock_that_jumps_forth_and_back_expires_nothing_early_or_late() {
     assert!(led.take(DAY, DAY));
     assert!(!led.take(DAY + HOUR, DAY + 10), "an hour ahead");
     assert_eq!(led.dated(DAY + HOUR, DAY + 20), DAY + HOUR);
-    assert!(!led.take(DAY + 59_999, DAY + 59_999), "right again");
-    assert!(led.take(DAY + 60_000, DAY + 60_000), "its minute is over");
+    assert!(!led.take(DAY + 59_999, DAY + 59_999), "the clock is correct again");
+    assert!(led.take(DAY + 60_000, DAY + 60_000), "the TTL has passed");
     assert!(!led.take(DAY - HOUR, DAY + 119_999), "an hour behind");
-    assert!(led.take(DAY - HOUR, DAY + 120_000), "its minute is over");
+    assert!(led.take(DAY - HOUR, DAY + 120_000), "the TTL has passed");
     let (read, header) = (led.read_back(), led.state.header());
     assert_eq!((header.time, header.steady), (LogTime(DAY - HOUR), SteadyTime(DAY + 120_000)));
     assert_eq!((read.header(), read.hash()), (header, led.state.hash()));
@@ -67,8 +67,12 @@ fn a_clock_that_jumps_forth_and_back_expires_nothing_early_or_late() {
 fn dates_return_to_the_true_one_and_do_not_waver() {
     let mut led = Led::new(LEVEL);
     assert_eq!(led.dated(DAY + HOUR, DAY), DAY + HOUR);
-    assert_eq!(led.dated(DAY + 10, DAY + 10), DAY + 10, "the wrong clock was set right");
-    assert_eq!(led.dated(DAY + 10 - SKEW_MS, DAY + 20), DAY + 10, "the next leader's is behind");
+    assert_eq!(led.dated(DAY + 10, DAY + 10), DAY + 10, "the wrong clock was corrected");
+    assert_eq!(
+        led.dated(DAY + 10 - SKEW_MS, DAY + 20),
+        DAY + 10,
+        "the next leader's clock is behind"
+    );
     assert_eq!(led.dated(DAY + 30, DAY + 30), DAY + 30);
 }
 
@@ -78,7 +82,7 @@ fn below_its_level_steady_time_is_the_largest_date_and_goes_on_from_there() {
     assert!(led.take(DAY, 7));
     assert!(!led.take(DAY - HOUR, 8));
     assert_eq!(led.state.header().steady, SteadyTime(DAY));
-    // As releases write and hash it that know nothing of steady time.
+    // The header must match that of releases without monotonic cluster time.
     let header: crate::wire::StoreHeader =
         prost::Message::decode(led.state.header_record()).unwrap();
     assert_eq!((header.time_ms, header.steady_ms), (DAY, 0));
@@ -101,7 +105,7 @@ fn a_record_with_a_date_to_come_is_as_old_as_the_next() {
         led.state.all_history().map(|record| record.id).collect::<Vec<_>>()
     };
     let now = DAY + 3 * HOUR;
-    assert_eq!(left(now, DAY + 1), [2, 3, 4, 5], "nothing says that the second is old");
-    assert_eq!(left(now, DAY + HOUR + 1), [4, 5], "the third is, and came after it");
+    assert_eq!(left(now, DAY + 1), [2, 3, 4, 5], "the age of entry 2 is unknown");
+    assert_eq!(left(now, DAY + HOUR + 1), [4, 5], "entry 3 is old, so entry 2 is too");
     assert_eq!(left(now, DAY + 3 * HOUR), [5]);
 }

@@ -1,5 +1,5 @@
-//! One record, or its removal, as it lies in a history file: `crc32c | length | log index | id | row`,
-//! with an empty row for a removal.
+//! The record format of history files: `crc32c | length | log index | id | row`. A record with an
+//! empty row is a tombstone.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -13,21 +13,21 @@ use super::super::Fault;
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
 pub(super) const MAGIC_BYTES: u64 = 8;
 
-/// crc32c, length of the row, log index, id.
+/// Header size: CRC32C, row length, log index and entry ID.
 const HEAD: usize = 4 + 4 + 8 + 8;
-/// Longest row: a content of its greatest size, and its fields.
+/// Maximum row size: enough for the largest content and its metadata.
 const MAX_ROW_BYTES: u32 = 64 * 1024 * 1024;
 
 /// An open history file.
 #[derive(Debug)]
 pub(in crate::store) struct PastFile {
-    /// From 0, in the order in which they are made.
+    /// The file's sequence number, starting at 0.
     pub(super) number: u32,
     pub(super) file: File,
 }
 
-/// Where a record's part lies. The file is there as long as a place in it is, though it may have lost
-/// its name.
+/// The location of a record. It keeps the file open, so the record stays readable after the file is
+/// unlinked.
 #[derive(Debug, Clone)]
 pub(in crate::store) struct PartPlace {
     pub(super) file: Arc<PastFile>,
@@ -36,7 +36,7 @@ pub(in crate::store) struct PartPlace {
 }
 
 impl PartPlace {
-    /// The part's bytes, whatever they are.
+    /// Reads the record's raw bytes without validating them.
     pub(in crate::store) fn read(&self) -> io::Result<Bytes> {
         let mut part = vec![0; self.bytes as usize];
         self.file.file.read_exact_at(&mut part, self.offset)?;
@@ -48,15 +48,15 @@ impl PartPlace {
     }
 }
 
-/// What a part says.
+/// A decoded record of a history file.
 pub(in crate::store) struct Part {
     pub(in crate::store) id: u64,
-    /// Of a log entry that the state with the record includes.
+    /// The index of a log entry at which the state already contains this history entry.
     pub(in crate::store) index: u64,
     pub(in crate::store) row: Bytes,
 }
 
-/// What stands before a row.
+/// The header that precedes a row.
 struct PartHead {
     crc: u32,
     length: u32,
@@ -89,7 +89,7 @@ impl Part {
         Ok([&crc.to_be_bytes()[..], &covered, &self.row].concat().into())
     }
 
-    /// `None` when it is not as it was written.
+    /// Decodes a record. Returns `None` if its length or checksum is wrong.
     pub(in crate::store) fn decode(part: &Bytes) -> Option<Self> {
         let PartHead { crc, length, index, id } = PartHead::decode(*part.first_chunk()?);
         let (_, covered) = part.split_at_checked(4)?;
@@ -98,7 +98,7 @@ impl Part {
     }
 }
 
-/// Reads on from an offset, with no handle of its own.
+/// A sequential reader over a shared file handle.
 struct Rest {
     file: Arc<PastFile>,
     offset: u64,
@@ -112,17 +112,17 @@ impl Read for Rest {
     }
 }
 
-/// Reads the parts of a file up to a log index, a torn one, or the end.
+/// Reads a file's records up to a log index, a torn record or the end of the file.
 pub(super) struct Parts {
     pub(super) file: Arc<PastFile>,
     source: BufReader<Rest>,
-    /// Behind the last part that was read.
+    /// The offset just after the last record read.
     pub(super) offset: u64,
     applied: Option<u64>,
 }
 
 impl Parts {
-    /// Begins at an offset where a part does.
+    /// Starts reading at `offset`, which must be a record boundary.
     pub(super) fn open(
         file: Arc<PastFile>,
         offset: u64,
@@ -130,7 +130,7 @@ impl Parts {
     ) -> Result<Self, Fault> {
         let mut magic = [0; MAGIC.len()];
         let is_begun = is_whole(file.file.read_exact_at(&mut magic, 0))? && magic == *MAGIC;
-        // Not even begun: nothing is read, and all of it is cut off.
+        // Without the magic number, nothing is read and the entire file is truncated.
         let offset = if is_begun { offset.max(MAGIC_BYTES) } else { 0 };
         let rest = Rest { file: Arc::clone(&file), offset };
         let source = BufReader::with_capacity(1024 * 1024, rest);
@@ -159,13 +159,13 @@ impl Parts {
         Ok(Some((part, place)))
     }
 
-    /// Whether something is left behind the last part that was read.
+    /// Returns whether the file has no magic number or has data after the last record read.
     pub(super) fn is_cut(&self) -> io::Result<bool> {
         Ok(self.offset < self.file.file.metadata()?.len().max(MAGIC_BYTES))
     }
 }
 
-/// Whether as much was there as was asked for.
+/// Converts the result of `read_exact` to false at an unexpected end of file.
 fn is_whole(read: io::Result<()>) -> io::Result<bool> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),

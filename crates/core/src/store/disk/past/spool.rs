@@ -1,4 +1,4 @@
-//! A history file while records are appended to it.
+//! Buffered appends to a history file.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -10,26 +10,26 @@ use super::part::{MAGIC, MAGIC_BYTES, Part, PartPlace, PastFile};
 use crate::files::patiently;
 use crate::store::Stub;
 
-/// Parts that are held before they are written, where nothing else says when.
+/// Buffer size that triggers a write during bulk loading.
 const STAGED_BYTES: usize = 1024 * 1024;
-/// Written between two syncs: a later one would hold up those of the log.
+/// Bytes written between syncs. A larger sync would stall those of the Raft log.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 
-/// See the module.
+/// The append side of a history file.
 #[derive(Debug)]
 pub(in crate::store) struct Spool {
     pub(super) file: Arc<PastFile>,
-    /// Where the next write goes.
+    /// The offset of the next write.
     pub(super) end: u64,
-    /// Parts that are still to be written, from `end` on, and whose they are.
+    /// Encoded records to write at `end`. `waiting` lists their entries and future locations.
     buffer: Vec<u8>,
     waiting: Vec<(Arc<Stub>, PartPlace)>,
-    /// Written since the last sync; `None` for a file that need not outlive the process.
+    /// Bytes written since the last sync, or `None` for a temporary file, which is never synced.
     unsynced: Option<u64>,
 }
 
 impl Spool {
-    /// An empty file.
+    /// Creates an empty history file.
     pub(super) fn create(path: &Path, number: u32) -> Result<Self, Fault> {
         let mut options = File::options();
         Self::begin(options.create(true).truncate(true), path, number)
@@ -41,8 +41,8 @@ impl Spool {
         Ok(Self::resume(Arc::new(PastFile { number, file }), MAGIC_BYTES))
     }
 
-    /// A file that is gone when nobody has a place in it any more: for records that are read from
-    /// `beside`, where memory need not hold them.
+    /// Creates an unlinked temporary file next to `beside`, which keeps the payloads of a loaded
+    /// snapshot out of memory. It is freed when no entry refers to it.
     pub(in crate::store) fn unnamed(beside: &Path) -> Result<Self, Fault> {
         let path = folder::sibling(beside, ".history");
         let spool = Self::begin(File::options().create_new(true), &path, 0)?;
@@ -50,14 +50,14 @@ impl Spool {
         Ok(Self { unsynced: None, ..spool })
     }
 
-    /// Goes on at an offset.
+    /// Continues appending to `file` at offset `end`.
     pub(super) fn resume(file: Arc<PastFile>, end: u64) -> Self {
         let (buffer, waiting) = Default::default();
         Self { file, end, buffer, waiting, unsynced: Some(0) }
     }
 
-    /// Notes a record at a log index; returns the length of its part. Written by [`Self::commit`]:
-    /// until then memory has it.
+    /// Buffers an entry at a log index and returns its record length. The payload stays in memory
+    /// until [`Self::commit`].
     pub(super) fn put(&mut self, stub: &Arc<Stub>, index: u64) -> Result<u32, Fault> {
         let part = stub.part(index)?;
         let bytes = u32::try_from(part.len()).map_err(|_| Fault::Malformed("history part"))?;
@@ -68,24 +68,24 @@ impl Spool {
         Ok(bytes)
     }
 
-    /// Notes that a record is gone, at a log index.
+    /// Buffers a tombstone for an entry at a log index.
     pub(super) fn put_removal(&mut self, id: u64, index: u64) -> Result<(), Fault> {
         self.buffer.extend_from_slice(&Part { id, index, row: Default::default() }.encode()?);
         Ok(())
     }
 
-    /// Whether enough has come together to be written.
+    /// Returns whether the buffer is full enough to be written.
     pub(super) fn is_due(&self) -> bool {
         self.buffer.len() >= STAGED_BYTES
     }
 
-    /// [`Self::put`], and writes when enough has come together.
+    /// Buffers an entry, and commits if the buffer is full.
     pub(in crate::store) fn stage(&mut self, stub: &Arc<Stub>) -> Result<(), Fault> {
         self.put(stub, 0)?;
         if self.is_due() { self.commit() } else { Ok(()) }
     }
 
-    /// Writes what was put, and has memory let it go.
+    /// Writes the buffered records and releases their payloads from memory.
     pub(in crate::store) fn commit(&mut self) -> Result<(), Fault> {
         self.file.file.write_all_at(&self.buffer, self.end)?;
         let written = self.buffer.len() as u64;

@@ -1,4 +1,4 @@
-//! The files by themselves: what is cut off, and what is cleaned.
+//! Tests of history file truncation and compaction.
 
 use proptest::prelude::*;
 
@@ -9,7 +9,7 @@ use crate::store::disk::sample::{Feed, noise, publish};
 
 const MIB: u64 = 1024 * 1024;
 
-/// A record each, from 1 on, that is in memory.
+/// Returns one in-memory history entry per content, with IDs starting at 1.
 fn records(contents: &[&[u8]]) -> Vec<Arc<Stub>> {
     let mut feed = Feed::default();
     feed.step(Command::Raise { level: 3 });
@@ -84,7 +84,7 @@ fn files_behind_a_cut_are_removed() {
     }
     drop(past);
     assert_eq!((found(dir, 99), files(dir).unwrap().len()), ("abcd".to_owned(), 5));
-    // Ended as its next file was begun.
+    // Simulate a crash while the next file was being created.
     fs::write(path_of(dir, 4), b"quo").unwrap();
     let mut past = reopened(dir, 10, 99);
     assert_eq!(past.newest.file.number, 4);
@@ -96,7 +96,7 @@ fn files_behind_a_cut_are_removed() {
     assert_eq!((found(dir, 99), files(dir).unwrap().len()), ("ab".to_owned(), 3));
 }
 
-/// Cleans until there is nothing to do, as the disk's thread does.
+/// Compacts until no work remains, as the writer thread does.
 fn clean(past: &mut PastFiles) {
     while past.bytes() > past.most_bytes() {
         if past.empty_oldest(MIB / 2).unwrap() {
@@ -115,7 +115,7 @@ fn the_oldest_files_go_and_what_is_left_in_them_stays() {
     for (index, stub) in (1..).zip(&records) {
         past.put(stub, index).unwrap();
         assert!(stub.place().is_none());
-        // The first record is the only one of its file that stays.
+        // The first entry is the only one in its file that stays live.
         if index > 11 {
             past.remove(index - 10, index).unwrap();
         }
@@ -127,13 +127,14 @@ fn the_oldest_files_go_and_what_is_left_in_them_stays() {
     assert!(past.older.front().unwrap().0.number > 5);
     let kept = read(home.path(), Some(99)).unwrap();
     assert!(kept.keys().copied().eq([1].into_iter().chain(51..=60)));
-    // Those that are gone as well: a frozen state may still have them.
+    // Removed entries must stay readable too, because a state snapshot may still hold them.
     for (stub, want) in records.iter().zip(&contents) {
         assert!(content(stub) == *want, "{}", stub.id);
     }
     let want = |id: u64| &contents[usize::try_from(id).unwrap() - 1];
     assert!(kept.values().all(|stub| content(stub) == *want(stub.id)));
-    // Nobody reads them any more but for these: what they take is freed in time.
+    // These entries are the last references to the unlinked files. Dropping them lets the space be
+    // freed.
     let nameless = past.nameless.len();
     assert!(nameless > 5 && !past.free().unwrap());
     drop(records);
@@ -144,9 +145,10 @@ fn the_oldest_files_go_and_what_is_left_in_them_stays() {
 enum Step {
     Put,
     Remove(prop::sample::Index),
-    /// Copies so many bytes of the oldest file; drops it when nothing is left there.
+    /// Copies this many bytes out of the oldest file, and deletes the file if no live record
+    /// remains.
     Clean(u64),
-    /// The process ends, and sled has the header of this one of those that may be the last.
+    /// Crashes, leaving sled with any one of the headers that could be the last durable one.
     Crash(prop::sample::Index),
 }
 
@@ -167,7 +169,8 @@ proptest! {
         let dir = home.path();
         let records = records(&vec![&b"0123456789"[..]; 150]);
         let mut past = PastFiles::create(dir, 400).unwrap();
-        // The ids that are there after each log index, and from which of those on sled may be.
+        // The live IDs after each log index. `durable` is the earliest index that sled can recover
+        // to.
         let mut states: Vec<Vec<u64>> = vec![Vec::new()];
         let (mut durable, mut next) = (0, 0);
         for step in steps {
@@ -175,7 +178,7 @@ proptest! {
             let index = states.len() as u64;
             match step {
                 Step::Put if next < records.len() => {
-                    // A new one each time, as after a replay.
+                    // Create a new entry each time, as a log replay does.
                     past.put(&Arc::new(Stub::of((*records[next].read().unwrap()).clone())), index).unwrap();
                     now.push(records[next].id);
                     next += 1;
@@ -197,7 +200,7 @@ proptest! {
                     past = reopened(dir, 400, at as u64);
                     let kept = past.live.keys().copied().collect::<Vec<_>>();
                     prop_assert_eq!(&kept, states.last().unwrap());
-                    // The log replays what was cut off.
+                    // The Raft log replays the truncated entries.
                     next = states.iter().flatten().max().map_or(0, |id| usize::try_from(*id).unwrap());
                     continue;
                 }

@@ -1,5 +1,5 @@
-//! The history of an earlier release lies in one file, and moves to several as it is cleaned. A process
-//! that ends at any moment of that leaves all of it.
+//! Crash tests of history compaction, starting from the single history file of an earlier release.
+//! A crash at any step must lose no entry.
 
 use std::process::{Command as Process, Stdio};
 
@@ -13,11 +13,12 @@ fn small() -> DiskOptions {
     DiskOptions { history_file_bytes: 128 * 1024, ..options() }
 }
 
-/// What index `index` did: mostly publishes that leave records, most of which are trimmed later.
+/// Returns the command at log index `index`: mostly publishes, whose history entries are later
+/// trimmed.
 fn nth_with_history(index: u64) -> Command {
     match index {
         0 => Command::Raise { level: 3 },
-        // One that stays for long, among others that go.
+        // Trim regularly. Entries of rarely published keys outlive their neighbors.
         _ if index % 20 == 19 => {
             let before = LogTime(1000 + index.saturating_sub(60));
             Command::TrimHistory(TrimHistory { before, versions: 5, limit: 1000 })
@@ -29,7 +30,8 @@ fn nth_with_history(index: u64) -> Command {
     }
 }
 
-/// Not a test: the process that [`nothing_is_lost`] has end at some point.
+/// The child process of the compaction crash test, which aborts it at a failpoint. Does nothing
+/// when run directly.
 #[test]
 fn cleaning_child() {
     let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
@@ -38,7 +40,7 @@ fn cleaning_child() {
         let disk = Disk::open(&dir, &small(), &state).unwrap();
         let mut feed = Feed::from(state);
         let next = feed.state().applied_index() + 1;
-        // Many times as much as it should take.
+        // Far more entries than are needed to reach the failpoint.
         for index in next..next + 20_000 {
             disk.submit(feed.step(nth_with_history(index))).await;
             tokio::task::yield_now().await;
@@ -50,7 +52,7 @@ fn cleaning_child() {
 fn nothing_is_lost_when_a_process_ends_while_the_history_is_cleaned() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("sled");
-    // As an earlier release left it.
+    // Write a single history file, as an earlier release did.
     let one_file = DiskOptions { history_file_bytes: 1 << 40, ..options() };
     let mut feed = Feed::default();
     run(async {

@@ -1,5 +1,5 @@
-//! A process that is killed, a directory that was copied while in use, bytes that were changed: what
-//! is loaded after that is right, or it is unusable and says so.
+//! Tests with killed processes, live directory copies and corrupted bytes. Loading must either
+//! return a correct state or report the directory as unusable.
 
 use std::process::{Command as Process, Stdio};
 
@@ -7,7 +7,7 @@ use super::*;
 
 const CHILD: &str = "QUORATE_TEST_DISK_CHILD";
 
-/// Not a test: the process that [`survives_kill`] kills.
+/// The child process that [`survives_kill`] kills. Does nothing when run directly.
 #[test]
 fn killed_child() {
     let Some(dir) = std::env::var_os(CHILD).map(PathBuf::from) else { return };
@@ -26,7 +26,7 @@ fn killed_child() {
     });
 }
 
-/// State that the history has after each of the first `count` commands.
+/// Returns the expected state after each of the first `count` commands.
 fn history(count: u64) -> Vec<State> {
     let mut feed = Feed::default();
     (0..count)
@@ -50,7 +50,7 @@ fn survives_kill() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        // Points in time that mean nothing to the child are what this is about.
+        // The fixed sleep is deliberate: the kill must come at an arbitrary point.
         std::thread::sleep(Duration::from_millis(150 + 67 * round));
         child.kill().unwrap();
         child.wait().unwrap();
@@ -66,7 +66,7 @@ fn survives_kill() {
                 assert_same(&state, &feed.state());
             }
             Loaded::Empty => assert_eq!(last, 0),
-            // So slow a machine that every child was killed before it had opened anything.
+            // On a slow machine, every child can be killed before it finishes opening the store.
             Loaded::Unusable { why, .. } if why.contains("did not complete") => {
                 Disk::set_aside(&dir).unwrap();
                 last = 0;
@@ -74,7 +74,7 @@ fn survives_kill() {
             Loaded::Unusable { why, .. } => panic!("{why}"),
         }
     }
-    assert!(last > 0, "no child came to write anything");
+    assert!(last > 0, "no child wrote anything");
 }
 
 #[test]
@@ -101,11 +101,11 @@ fn a_copy_of_a_running_directory_is_right_or_unusable() {
     });
 }
 
-/// A state of the history, or none.
+/// Asserts that `dir` loads as one of `states` or is unusable. Returns whether it loaded.
 fn check_damaged(dir: &Path, states: &[State], what: &str) -> bool {
     match Disk::load(dir, &options()) {
         Loaded::Good(state) => {
-            // A copy from before the first batch: empty, and it says so.
+            // A copy taken before the first batch is empty and has no applied index.
             let Some((_, applied)) = state.header().applied else {
                 assert_eq!(state.config_count(), 0, "{what}");
                 return true;
@@ -133,12 +133,12 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Damages one file of a directory, in one of several ways.
+/// Corrupts one file in a directory. `round` selects the file and the method.
 fn damage(dir: &Path, round: u64) -> String {
     let files = files(dir);
     let random = noise(round, 16);
     let number = u64::from_le_bytes(random[..8].try_into().unwrap());
-    // Most of the damage where most of the bytes are.
+    // Usually corrupt the largest file.
     let file = match round % 4 {
         0 => &files[usize::try_from(round / 4).unwrap() % files.len()],
         _ => files.iter().max_by_key(|file| fs::metadata(file).unwrap().len()).unwrap(),
@@ -166,7 +166,7 @@ fn damaged_rounds(rounds: std::ops::Range<u64>) {
         let mut feed = Feed::default();
         for index in 0..900 {
             disk.submit(feed.step(nth(index))).await;
-            // So that versions of many times lie in the log.
+            // Sync regularly, so that sled's log contains many versions.
             if index % 30 == 29 {
                 disk.sync().await.unwrap();
             }
@@ -183,7 +183,7 @@ fn damaged_rounds(rounds: std::ops::Range<u64>) {
         good += u64::from(check_damaged(&image, &states, &what));
     }
     println!("{good} of {rounds:?} loaded");
-    // The way of a node that finds one.
+    // Recover as a node does when it finds a corrupt directory.
     Disk::set_aside(&image).unwrap();
     assert!(matches!(Disk::load(&image, &options()), Loaded::Empty));
 }

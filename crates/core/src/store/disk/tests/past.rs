@@ -1,5 +1,5 @@
-//! What history records keep leaves memory and can be read all the same: after a trim, a rebuild, a
-//! load and a snapshot. Damage of one is told, and no other one is lost by it.
+//! Tests that history payloads leave memory but stay readable after a trim, rebuild, load or
+//! snapshot. A corrupt entry is reported and does not affect the others.
 
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::store::disk::sample::whole_history;
 use crate::store::{Store, Stub, Unreadable, dump};
 use crate::time::LogTime;
 
-/// Forty versions of one configuration: forty records.
+/// Publishes forty versions of one config, which creates forty history entries.
 async fn forty(disk: &Disk, feed: &mut Feed) {
     disk.submit(feed.step(Command::Raise { level: 3 })).await;
     for number in 0..40 {
@@ -19,18 +19,18 @@ async fn forty(disk: &Disk, feed: &mut Feed) {
     disk.sync().await.unwrap();
 }
 
-/// Mebibytes of the history files that have a name.
+/// Returns the size of the history files in MiB, excluding unlinked ones.
 fn history_mib(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
     let files = files.filter(|it| it.file_name().to_str().unwrap().starts_with("history"));
     files.map(|file| file.metadata().map_or(0, |about| about.len())).sum::<u64>() / 1024 / 1024
 }
 
-/// Waits until they take no more than this: nobody writes, and so they are cleaned bit by bit.
+/// Waits until idle compaction has reduced the history files to at most `most_mib`.
 async fn history_shrinks(dir: &Path, most_mib: u64) {
     let shrunk = async {
         while history_mib(dir) > most_mib {
-            // Looked at from outside, as an operator would: the files are what counts.
+            // Poll the file sizes, because real disk usage is the property under test.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -105,7 +105,7 @@ async fn a_damaged_record_is_told_and_harms_no_other() {
     disk.rebuild(&feed.store).await;
     disk.sync().await.unwrap();
     check(&state);
-    // The next start takes snapshot and log instead.
+    // The next start recovers from the snapshot and the Raft log instead.
     disk.close().await;
     assert!(matches!(Disk::load(&dir, &options()), Loaded::Unusable { .. }));
 }

@@ -1,4 +1,4 @@
-//! What this node answers when others ask it ([`ask`](crate::ask)).
+//! Handlers for the peer queries that other nodes send to this node ([`ask`](crate::ask)).
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::grpc::Server;
 use crate::machine;
 use crate::operations::{audit, clients, listeners};
 
-/// Answers them at this node.
+/// The peer query handler of this node.
 pub(crate) struct Answers {
     pub(crate) node: Node,
     pub(crate) server: Server,
@@ -80,7 +80,7 @@ async fn answer(
         Question::Uses => serde_json::to_vec(&server.app().access.uses()),
         Question::Audit(wanted) => {
             let audit = Arc::clone(&server.app().audit);
-            // What was noted before this question is in the files.
+            // Wait until the events recorded before this query are in the files.
             audit.written().await;
             let read = tokio::task::spawn_blocking(move || audit::here(&audit, &wanted));
             serde_json::to_vec(&read.await.map_err(|error| error.to_string())??)

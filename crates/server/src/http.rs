@@ -1,8 +1,8 @@
-//! The HTTP front-end: [`connection`] accepts, [`table`] finds what is asked, [`dispatch`] hands it on to
-//! the dialects, past the [`gate`] at which rights count.
+//! The HTTP server. [`connection`] accepts connections, [`table`] finds a request's route, [`gate`]
+//! authenticates and authorizes the caller, and [`dispatch`] calls the handler.
 //!
-//! The accept loop is our own, over hyper's `http1`: that is what held polls are cheap on, and
-//! the only way to a header time-out and a connection limit.
+//! The server has its own accept loop over hyper's `http1`. That keeps waiting long polls cheap,
+//! and is the only way to get a header timeout and a connection limit.
 
 mod answering;
 mod audit;

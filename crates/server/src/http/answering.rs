@@ -1,4 +1,4 @@
-//! What hyper waits for.
+//! The response future that hyper polls.
 
 use std::convert::Infallible;
 use std::mem;
@@ -10,8 +10,8 @@ use hyper::Uri;
 use super::response::Response;
 use crate::app::App;
 
-/// An answer that is there, or one that comes later. hyper keeps room for one of these in every
-/// connection: what waits is boxed, so that the room is small.
+/// A response that is ready or pending. hyper reserves space for one in every connection, so the
+/// pending future is boxed to keep this type small.
 pub(crate) struct Answering(AnswerState);
 
 enum AnswerState {
@@ -30,7 +30,7 @@ impl Answering {
 }
 
 impl Answering {
-    /// The answer itself.
+    /// Waits for the response.
     pub(super) async fn response(self) -> Response {
         match self.await {
             Ok(response) => response,
@@ -38,8 +38,8 @@ impl Answering {
         }
     }
 
-    /// As [`Self::map`], for what needs the application and the path that was asked. Nearly all answers are there,
-    /// and are changed where they are.
+    /// Like [`Self::map`], for a change that needs the application state and the request path.
+    /// Nearly all responses are ready, and are changed in place.
     #[inline]
     pub(super) fn change_at(
         &mut self,
@@ -50,7 +50,7 @@ impl Answering {
             AnswerState::Now(None) => {}
             AnswerState::Now(Some(response)) => change(app, response, uri.path()),
             AnswerState::Later(_) => {
-                // A copy of the address would keep all that was read with it, for as long as a poll is held.
+                // Cloning the URI would keep the whole read buffer alive while a long poll waits.
                 let (app, path) = (app.clone(), uri.path().to_owned());
                 if let AnswerState::Later(answer) =
                     mem::replace(&mut self.0, AnswerState::Now(None))
@@ -65,7 +65,7 @@ impl Answering {
         }
     }
 
-    /// Does something to the answer, once it is there.
+    /// Transforms the response once it is ready.
     pub(super) fn map(self, change: impl FnOnce(Response) -> Response + Send + 'static) -> Self {
         match self.0 {
             AnswerState::Now(response) => Self(AnswerState::Now(response.map(change))),

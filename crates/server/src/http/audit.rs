@@ -1,4 +1,4 @@
-//! `/quorate/v1/audit`: who did what, and whether the log of it is whole.
+//! `/quorate/v1/audit`: queries and verifies the audit log.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::config::duration;
 use crate::operations::audit;
 use crate::text::pairs::{Form, Pairs};
 
-/// What is asked.
+/// The audit log routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuditRoute {
     /// `GET /quorate/v1/audit?since=24h&user=…&refused=true`
@@ -27,7 +27,7 @@ pub(crate) enum AuditRoute {
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// Answers one request.
+/// Handles an audit log request.
 pub(crate) async fn answer(app: App, client: Client, asked: AuditRoute, head: Parts) -> Response {
     let path = head.uri.path();
     if !client.caller.is_judged() && !may_here(&client, &head) {

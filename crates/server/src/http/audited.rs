@@ -1,4 +1,5 @@
-//! What operators do, for the audit log: noted at the door, whatever the dialect.
+//! Records administrative requests in the audit log. This runs in the auth middleware, so it covers
+//! every API version.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use crate::app::App;
 use crate::audit::{Audit, AuditEvent, Outcome};
 use crate::operations::audit;
 
-/// Whether an operator does something by it that no history tells. Changes of the rights have a trail of their
-/// own.
+/// Returns whether the route is an administrative action that the config history does not cover.
+/// Access control changes write their own audit records.
 pub(super) fn is_noted(row: &Row) -> bool {
     match row.need {
         Need::Area(area, action) => area != Area::Access && action != Action::Read,
@@ -33,7 +34,8 @@ pub(super) fn is_noted(row: &Row) -> bool {
     }
 }
 
-/// Whether it changes members, namespaces, switches or capacities: what all nodes share, as they do its record.
+/// Returns whether the route changes members, namespaces, switches or capacities. That state is
+/// replicated, and so is its audit record.
 pub(super) const fn is_shared(route: Route) -> bool {
     matches!(
         route,
@@ -49,14 +51,15 @@ pub(super) const fn is_shared(route: Route) -> bool {
     )
 }
 
-/// Who asked for what, until it is known how it ended. A client that goes before that leaves it open.
+/// The pending audit event of a request. It is recorded on drop, with the outcome `Unfinished` if
+/// the client disconnected first.
 pub(super) struct Note {
     event: Option<AuditEvent>,
     audit: Arc<Audit>,
 }
 
 impl Note {
-    /// `None`: nothing is noted of this request.
+    /// Starts the audit event. Returns `None` if the request is not audited.
     pub(super) fn of<B>(app: &App, client: &Client, request: &Request<B>) -> Option<Self> {
         client.is_noted.then(|| {
             let actor = caller::actor(app, client, request.headers());
@@ -71,8 +74,8 @@ impl Note {
         self.see(response);
     }
 
-    /// The same of what all nodes share: its record is agreed upon. Where that cannot be, it is in the files of this
-    /// node.
+    /// Completes the event of a change to replicated state, and replicates the record. If
+    /// replication fails, the record goes to this node's audit files.
     pub(super) async fn end_shared(mut self, app: &App, response: &mut Response) {
         self.see(response);
         let done = self.event.as_ref().filter(|event| event.outcome == Outcome::Done);
@@ -86,7 +89,7 @@ impl Note {
     fn see(&mut self, response: &mut Response) {
         let subject = response.extensions_mut().remove::<AuditSubject>();
         let is_done = response.status().as_u16() < 400 && !NotDone::is_told(response);
-        // A refusal is noted by who judged.
+        // The authorization check has already recorded a denial.
         let is_refused = response.extensions().get::<Denied>().is_some();
         let event = self.event.take().filter(|_| !is_refused);
         self.event = event.map(|event| AuditEvent {

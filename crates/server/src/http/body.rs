@@ -1,4 +1,4 @@
-//! Request bodies: read whole, within bounds, and counted while they are in memory.
+//! Buffers request bodies, subject to size limits, timeouts and a memory budget.
 
 use std::time::Duration;
 
@@ -15,31 +15,31 @@ use crate::budget::{Budget, Share};
 use crate::failure::Failure;
 use crate::text::pairs::Form;
 
-/// Longest that a body may take in all, however it trickles.
+/// Maximum total time to receive a body, even if data keeps arriving.
 const LONGEST: Duration = Duration::from_mins(10);
 
-/// A body and its share of the budget.
+/// A buffered body and its reservation in the memory budget.
 #[derive(Debug, Default)]
 pub(crate) struct Whole {
-    /// The bytes.
     pub(crate) bytes: Bytes,
-    /// Given back when the body is dropped.
+    /// Released when the body is dropped.
     share: Share,
 }
 
 impl Whole {
-    /// Drops the bytes and keeps their share: for as long as what was made of them is in flight.
+    /// Drops the bytes and returns their reservation, for the caller to hold while the parsed
+    /// request is in flight.
     pub(crate) fn into_share(self) -> Share {
         self.share
     }
 }
 
-/// Reads a body to its end. Bytes count as they arrive, so that announcing a large body takes nothing
-/// from others.
+/// Reads a complete body. Bytes are charged to the budget as they arrive, so a large
+/// `Content-Length` alone takes no capacity from other requests.
 ///
 /// # Errors
-/// 413 for a body over the bound, 503 when too much is in flight, 408 when nothing comes for too long,
-/// 400 when it breaks off.
+/// 413 if the body exceeds the limit, 503 if the budget is exhausted, 408 on timeout, and 400 if
+/// the body is incomplete.
 pub(crate) async fn read<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -47,10 +47,10 @@ where
     BodyReader::new(app, &app.bodies).read(body, path).await
 }
 
-/// The same for a file that is imported.
+/// Reads the body of an import, which has a separate budget.
 ///
 /// # Errors
-/// As [`read`].
+/// See [`read`].
 pub(crate) async fn read_import<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -58,10 +58,11 @@ where
     BodyReader::new(app, &app.imports).read(body, path).await
 }
 
-/// The same for one of a request whose head does not say who asks.
+/// Reads the body of a request that has no credentials in its headers or query. These have a
+/// separate budget.
 ///
 /// # Errors
-/// As [`read`].
+/// See [`read`].
 pub(super) async fn read_of_stranger<B>(app: &App, body: B, path: &str) -> Result<Whole, Refused>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -72,7 +73,7 @@ where
 struct BodyReader<'a> {
     budget: &'a Budget,
     largest: usize,
-    /// Longest silence.
+    /// Maximum time between two frames.
     patience: Duration,
 }
 
@@ -104,7 +105,7 @@ impl<'a> BodyReader<'a> {
                 return Err(Box::new(failed(&Failure::BodiesInFlight)));
             }
             if length == data.len() {
-                // Most bodies are one frame, which is used where it is.
+                // Most bodies are a single frame, which needs no copy.
                 whole.bytes = data;
                 continue;
             }
@@ -147,13 +148,14 @@ impl<'a> BodyReader<'a> {
     }
 }
 
-/// Above this, decoding and md5 take long enough (0.5 ms and more) to leave the request threads.
+/// Size above which decoding and MD5 take long enough (0.5 ms or more) to move off the request
+/// threads.
 pub(crate) const LARGE_BYTES: usize = 256 * 1024;
 
-/// Reads a request here, or on a thread of its own when it is large.
+/// Runs `read` inline, or on a blocking thread if the request is large.
 ///
 /// # Errors
-/// Those of `read`; 500 when it panicked on its thread.
+/// Any error of `read`, or 500 if it panicked on the blocking thread.
 pub(crate) async fn off_thread<T: Send + 'static>(
     large: bool,
     read: impl FnOnce() -> Result<T, Refused> + Send + 'static,
@@ -167,8 +169,8 @@ pub(crate) async fn off_thread<T: Send + 'static>(
     })
 }
 
-/// The parameters that a body holds, by its `Content-Type`. Parameters of the media type, a
-/// charset among them, do not matter: the reference forces UTF-8.
+/// Interprets the body as a form according to its `Content-Type`. The charset parameter is ignored,
+/// because Nacos forces UTF-8.
 pub(crate) fn form<'a>(headers: &'a HeaderMap, body: &'a [u8]) -> Form<'a> {
     let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let mut parts = content_type.unwrap_or_default().split(';').map(str::trim);
@@ -186,7 +188,7 @@ pub(crate) fn form<'a>(headers: &'a HeaderMap, body: &'a [u8]) -> Form<'a> {
     Form::Multipart { boundary, body }
 }
 
-/// Whether a body holds parameters.
+/// Returns whether the `Content-Type` is a form type.
 pub(super) fn has_form(headers: &HeaderMap) -> bool {
     !matches!(form(headers, b""), Form::None)
 }
@@ -203,7 +205,7 @@ mod tests {
     use super::super::response::tests::seen;
     use super::*;
 
-    /// A body in these frames, of unknown length.
+    /// A body of unknown length that yields the given frames.
     struct Frames(VecDeque<&'static str>);
 
     impl Body for Frames {
@@ -226,7 +228,7 @@ mod tests {
 
     #[tokio::test]
     async fn bodies_are_joined_and_bounded() {
-        // Two bytes of it are for small bodies alone.
+        // Two bytes of this budget are reserved for small bodies.
         let budget = Budget::new(22);
         for (frames, want) in [
             (&[][..], Ok("")),
@@ -250,7 +252,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bodies_may_be_slow_but_not_silent() {
-        /// So many bytes, each after this pause, then nothing.
+        /// A body that yields the given number of bytes, with a pause before each, and then stalls.
         struct Slow(usize, Duration, Option<Pin<Box<Sleep>>>);
         impl Body for Slow {
             type Data = Bytes;

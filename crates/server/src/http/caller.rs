@@ -18,10 +18,10 @@ static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 static VIPSERVER_TAG: HeaderName = HeaderName::from_static("vipserver-tag");
 static APP_NAME: HeaderName = HeaderName::from_static("client-appname");
 
-/// Longest address that is believed: it is stored with what is written.
+/// Maximum length of a reported client address. The address is stored with each write.
 const MAX_IP_BYTES: usize = 64;
 
-/// A header as text; `None` when it was not sent or is no visible ASCII.
+/// Returns a header as a string, or `None` if it is missing or not visible ASCII.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
@@ -58,7 +58,7 @@ pub(super) fn author_address(client: &Client, headers: &HeaderMap) -> String {
     }
 }
 
-/// Who asks, for the audit log.
+/// Returns the caller's identity for the audit log.
 pub(super) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
     let (user, credential) = client.caller.identity();
     Actor {
@@ -75,9 +75,11 @@ pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
     is_this_machine(peer) && !is_forwarded(headers) && !is_of_foreign_page(headers)
 }
 
-/// Whether a browser says so. To what it only wants to look at, as a picture, it adds no origin, but how far
-/// it is from the page (Fetch Metadata, Sec-Fetch-Site): of the same site are also pages of other hosts, and on
-/// this machine those of other programs.
+/// Returns whether a browser marks the request as coming from a non-loopback page.
+///
+/// For loads such as images, browsers send no `Origin`, only `Sec-Fetch-Site` (Fetch Metadata). Its
+/// value `same-site` also covers other hosts of the domain and, on localhost, pages served by other
+/// programs.
 fn is_of_foreign_page(headers: &HeaderMap) -> bool {
     let mut origins = headers.get_all(ORIGIN).iter().peekable();
     if origins.peek().is_none() {
@@ -88,9 +90,11 @@ fn is_of_foreign_page(headers: &HeaderMap) -> bool {
     !origins.all(|value| value.to_str().is_ok_and(names_loopback))
 }
 
-/// Whether a page that is not this server's own has a browser send it. Pages of other programs on this
-/// machine are let through. A page from elsewhere can give its own name to this machine, and then counts as
-/// of the same site: who comes from here must use a name that every machine has for itself.
+/// Returns whether a browser sent the request for a page that this server did not serve. Pages of
+/// other programs on localhost are allowed.
+///
+/// With DNS rebinding, a remote page can point its own name at this host and appear same-origin. A
+/// browser on this host must therefore use a loopback name.
 pub(crate) fn is_of_page_elsewhere(headers: &HeaderMap, peer: IpAddr) -> bool {
     let site = header(headers, &FETCH_SITE);
     let host = header(headers, &HOST).unwrap_or_default();
@@ -109,12 +113,12 @@ pub(crate) fn is_of_page_elsewhere(headers: &HeaderMap, peer: IpAddr) -> bool {
     is_browser && is_this_machine(peer) && !is_forwarded(headers) && !names_this_machine(headers)
 }
 
-/// Whether what a request calls this server (RFC 9110 §7.2) is a name that every machine has for itself.
+/// Returns whether the `Host` header (RFC 9110 §7.2) is `localhost` or a loopback address.
 pub(crate) fn names_this_machine(headers: &HeaderMap) -> bool {
     headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(names_loopback))
 }
 
-/// Whether an origin (RFC 6454 §7), or a host with its port, is this machine as each calls itself.
+/// Returns whether an origin (RFC 6454 §7) or a `host:port` is `localhost` or a loopback address.
 fn names_loopback(place: &str) -> bool {
     let place = place.parse::<Uri>();
     let host = place.as_ref().ok().and_then(Uri::host).unwrap_or_default();
@@ -122,14 +126,14 @@ fn names_loopback(place: &str) -> bool {
     host == "localhost" || address.is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// By what gray releases are chosen: the address, and the tag that was asked for or that the
-/// client carries.
+/// Returns the labels that select a gray release: the client address, and the requested tag or else
+/// the `Vipserver-Tag` header.
 pub(crate) fn labels(headers: &HeaderMap, peer: IpAddr, tag: Option<&str>) -> Labels {
     let carried = || header(headers, &VIPSERVER_TAG).unwrap_or_default();
     Labels::new(&ip(headers, peer), tag.unwrap_or_else(carried))
 }
 
-/// The name of the client's application, as it was sent.
+/// Returns the application name that the client reports.
 pub(crate) fn app(headers: &HeaderMap) -> Option<&str> {
     header(headers, &APP_NAME)
 }
@@ -179,7 +183,7 @@ mod tests {
     fn pages_of_other_sites() {
         let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
         let (evil, own) = ("http://evil.example", "http://q.example:8848");
-        // From a browser on this machine, and from another one.
+        // Expected results: for a browser on this host, and for one on another host.
         for (sent, want) in [
             (&[("host", "q.example:8848")][..], (false, false)),
             (&[("host", "localhost:8848"), ("origin", evil)], (true, true)),
@@ -187,11 +191,11 @@ mod tests {
             (&[("host", "localhost:8848"), ("sec-fetch-site", "cross-site")], (true, true)),
             (&[("host", "localhost:8848"), ("origin", "http://localhost:3000")], (false, false)),
             (&[("host", "localhost:8848"), ("origin", "http://localhost:8848")], (false, false)),
-            // It has given its own name to this machine.
+            // DNS rebinding: the page's name resolves to this host.
             (&[("host", "evil.example"), ("origin", evil)], (true, false)),
             (&[("host", "evil.example"), ("sec-fetch-site", "same-origin")], (true, false)),
             (&[("host", "q.example:8848"), ("origin", own)], (true, false)),
-            // Proxies may call this server as they like.
+            // A proxy may send any `Host`.
             (
                 &[("x-real-ip", "8.8.8.8"), ("origin", own), ("sec-fetch-site", "same-origin")],
                 (false, false),
@@ -200,7 +204,7 @@ mod tests {
                 &[("host", "q.example"), ("origin", own), ("sec-fetch-site", "same-site")],
                 (true, true),
             ),
-            // A picture, a link.
+            // An image or a link.
             (&[("host", "q.example"), ("sec-fetch-site", "same-site")], (true, true)),
             (&[("host", "localhost:8848"), ("sec-fetch-site", "same-site")], (false, false)),
             (&[("host", "q.example"), ("sec-fetch-site", "none")], (true, false)),

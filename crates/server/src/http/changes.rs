@@ -1,5 +1,5 @@
-//! `/quorate/v1/changes`: several configurations changed at once, and such a change undone. JSON in
-//! and out; described by `docs/openapi.json`, which the node serves.
+//! `/quorate/v1/changes`: atomic changes to several configs, and rollback. Requests and responses
+//! are JSON, as described in `docs/openapi.json`, which this module also serves.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::operations::listeners::{ListenerShare, Reached, Wait};
 use crate::parameters;
 use crate::text::pairs::{Form, Pairs};
 
-/// What is asked.
+/// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ChangesRoute {
     /// `POST /quorate/v1/changes`
@@ -116,14 +116,14 @@ struct Undone {
     user: String,
 }
 
-/// Why a change is refused before it is proposed.
+/// A validation error found before the change is proposed.
 struct Wrong {
-    /// Which part, from 1; 0: the whole.
+    /// Position of the invalid change, starting at 1. 0 refers to the whole request.
     part: usize,
     text: String,
 }
 
-/// Answers one request.
+/// Handles a change, rollback or OpenAPI request.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -246,7 +246,7 @@ fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, String> {
     Ok(Some(ExpectedMd5::Digest(md5)))
 }
 
-/// An expected md5 also means that there must be something that has it.
+/// Returns the existence precondition. An expected MD5 implies that the config must exist.
 const fn presence(only: Only, expected: Option<ExpectedMd5>) -> Presence {
     match (only, expected) {
         (Only::New, _) => Presence::New,

@@ -1,5 +1,7 @@
-//! The rules of parameters ([`crate::parameters`]) in the form of v1: layer A ends in a text with
-//! no-cache headers, layer B in `caused: …;`.
+//! Applies the rules of [`crate::parameters`] and renders failures in the v1 format.
+//!
+//! Nacos validates in two steps. The parameter check runs before every handler and responds with
+//! plain text and no-cache headers. Operation validation responds with `caused: …;`.
 
 use std::borrow::Cow;
 
@@ -10,12 +12,12 @@ use super::response::{Refused, check_failed, invalid, malformed};
 use crate::parameters::{self, DATA_ID, GROUP, IP, NAMESPACE, Rule};
 use crate::text::pairs::Pairs;
 
-/// Layer A of a request about one configuration.
+/// Runs the parameter check for a request about one config.
 pub(crate) fn parameters(pairs: &Pairs<'_>) -> Result<(), Refused> {
     SOURCES.into_iter().try_for_each(|source| obeys(pairs, source))
 }
 
-/// The same where the reference has set no type of the answer before: everywhere but in v1.
+/// Runs the parameter check, with no `Content-Type` on the error. Nacos sets one only in v1.
 pub(crate) fn parameters_untyped(pairs: &Pairs<'_>) -> Result<(), Refused> {
     parameters(pairs).map_err(untyped)
 }
@@ -25,7 +27,7 @@ fn untyped(mut refused: Refused) -> Refused {
     refused
 }
 
-/// The same for operators, who are told what is allowed.
+/// Runs the parameter check for administrative routes. The error also lists the allowed characters.
 pub(crate) fn parameters_explained(pairs: &Pairs<'_>) -> Result<(), Refused> {
     SOURCES.into_iter().try_for_each(|(rule, names)| {
         let value = pairs.first_filled(names).map_err(malformed)?;
@@ -33,7 +35,8 @@ pub(crate) fn parameters_explained(pairs: &Pairs<'_>) -> Result<(), Refused> {
     })
 }
 
-/// Layer A of a request that may name configurations by a pattern.
+/// Runs the parameter check on the namespace only, for a request that may select configs by
+/// pattern.
 pub(crate) fn namespace(pairs: &Pairs<'_>) -> Result<(), Refused> {
     let [source, ..] = SOURCES;
     obeys(pairs, source)
@@ -44,7 +47,7 @@ fn obeys(pairs: &Pairs<'_>, (rule, names): ParameterRule) -> Result<(), Refused>
     rule.check(&value).map_err(|why| check_failed(&why))
 }
 
-/// A rule, and the parameters of which the first that is filled must obey it.
+/// A rule and its parameter names. The rule applies to the first of them that is not blank.
 type ParameterRule = (&'static Rule, &'static [&'static str]);
 
 const SOURCES: [ParameterRule; 4] = [
@@ -54,30 +57,30 @@ const SOURCES: [ParameterRule; 4] = [
     (&IP, &["ip"]),
 ];
 
-/// Layer A of one line of a long poll.
+/// Runs the parameter check on one line of a long poll.
 pub(crate) fn listened(data_id: &str, group: &str, tenant: &str) -> Result<(), Refused> {
     parameters::parts(tenant, data_id, group).map_err(|why| check_failed(&why))
 }
 
-/// Layer B: the three parts of a key, the namespace first.
+/// Validates the three parts of a key, starting with the namespace.
 pub(crate) fn key(tenant: &str, data_id: &str, group: &str) -> Result<GroupKey, Refused> {
     parameters::key(tenant, data_id, group).map_err(|why| invalid(&why))
 }
 
-/// Layer B: a content is there and not too large.
+/// Validates that the content is not blank and not too large.
 pub(crate) fn content(content: &str) -> Result<(), Refused> {
     parameters::content(content).map_err(|why| invalid(&why))
 }
 
-/// A text, `None` when blank.
+/// An optional string, `None` if blank.
 type Filled<'a> = Option<Cow<'a, str>>;
 
-/// Layer B: the tag of a release.
+/// Validates the tag of a gray release.
 pub(crate) fn tag(tag: Filled<'_>) -> Result<Filled<'_>, Refused> {
     filled(tag, parameters::tag)
 }
 
-/// Layer B: the name of a release.
+/// Validates the name of a gray release.
 pub(crate) fn release(name: Filled<'_>) -> Result<Filled<'_>, Refused> {
     filled(name, parameters::release)
 }

@@ -1,17 +1,17 @@
-//! Who is at the other end of a request over HTTP.
+//! The sender of an HTTP request.
 
 use std::net::IpAddr;
 
 use crate::access::Caller;
 
-/// Who asks, and the other end of the connection.
+/// The caller of a request and its network addresses.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) peer: IpAddr,
     /// The peer, or the client address that a trusted proxy reported.
     pub(super) address: IpAddr,
     pub(super) caller: Caller,
-    /// Whether what it asks for is of operators, and goes into the audit log.
+    /// Whether the request is administrative and is recorded in the audit log.
     pub(super) is_noted: bool,
 }
 
@@ -23,6 +23,6 @@ impl Client {
     }
 }
 
-/// What is said of what only operators may do, where they have not proven to be some.
+/// Error for an administrative request that is neither local nor authorized by a permission.
 pub(super) const ONLY_HERE: &str =
     "access control is not enforced, so this request is accepted only from the node's own host";

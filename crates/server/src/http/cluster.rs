@@ -1,6 +1,8 @@
-//! What operators ask of the cluster: status, changes of the members, snapshots, comparing
-//! replicas. Answered to this machine, and beyond it to who has the cluster's secret. Where rights do not
-//! count the status is for everybody, as the reference's lists of nodes are, but not what is wrong.
+//! Cluster administration routes: status, membership changes, snapshots and replica comparison.
+//!
+//! They accept local requests, callers with the cluster secret, and callers with the required
+//! permission. Unless access control is enforced, anyone may read the status, like Nacos's node
+//! lists, but without its alarms.
 
 mod backup;
 mod ops;
@@ -30,7 +32,7 @@ use super::{body, caller, credentials};
 use crate::access::signature;
 use crate::app::App;
 
-/// What an operator asks of the cluster.
+/// The cluster administration routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ClusterRoute {
     /// `GET /quorate/v1/cluster`
@@ -55,14 +57,14 @@ pub(crate) enum ClusterRoute {
     OpsV3,
 }
 
-/// Longest that a change may take: an election, then two commits.
+/// Timeout for a membership change, which may need an election and two commits.
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 
-/// To whoever is elsewhere and has no secret.
+/// Error for a non-local request without the cluster secret.
 const NOT_HERE: &str =
     "cluster administration requires a request from the node's own host, or the cluster secret";
 
-/// Answers what an operator asks.
+/// Handles a cluster administration request.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -136,7 +138,7 @@ async fn run(app: &App, asked: ClusterRoute, head: &Parts, bytes: &[u8]) -> Resp
     }
 }
 
-/// This machine, and who knows the secret.
+/// Returns whether the request is local or carries the cluster secret as a bearer token.
 fn may(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
     if caller::is_local(headers, peer) {
         return true;
@@ -146,7 +148,8 @@ fn may(app: &App, headers: &HeaderMap, peer: IpAddr) -> bool {
     app.cluster_secrets.iter().any(|secret| given.as_bytes().ct_eq(secret.as_bytes()).into())
 }
 
-/// A node id in JSON: 16 hexadecimal digits, for numbers of 64 bits are not safe there.
+/// A node ID in JSON, written as 16 hexadecimal digits because JSON numbers cannot safely hold 64
+/// bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Id(NodeId);
 
@@ -168,7 +171,7 @@ impl Serialize for Id {
     }
 }
 
-/// A change as it is asked for.
+/// The request body of a membership change.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 enum MembersChange {
@@ -201,13 +204,13 @@ impl From<MembersChange> for Change {
     }
 }
 
-/// The cluster that the node asked is to join.
+/// A request for this node to join another cluster.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Join {
-    /// Peer address of one of its members.
+    /// Peer address of a member of that cluster.
     address: String,
-    /// What the node has already may be set aside.
+    /// Whether this node may set its existing data aside.
     #[serde(default)]
     give_up_data: bool,
 }
@@ -216,12 +219,12 @@ struct Join {
 #[serde(rename_all = "camelCase")]
 struct ChangeBody {
     done: String,
-    /// That it becomes a member of.
+    /// The cluster that this node is joining.
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_id: Option<Id>,
 }
 
-/// What concerns the node asked alone.
+/// Renders the result of `join` or `keep`, which affect only this node.
 fn decided(done: Result<(Option<Id>, String), MembershipError>, path: &str) -> Response {
     match done {
         Ok((cluster_id, done)) => {
@@ -266,7 +269,7 @@ struct ClusterStatus {
     revision: u64,
     configs: usize,
     members: Vec<MemberBody>,
-    /// Of this node.
+    /// Peer address of this node.
     peer: String,
     release: &'static str,
     waits_for: Vec<String>,
@@ -292,7 +295,7 @@ struct MemberBody {
 }
 
 impl ClusterStatus {
-    /// Without what is wrong: that is for operators.
+    /// Removes the alarms and wait reasons, which only operators may see.
     fn for_everybody(mut self) -> Self {
         self.problems.clear();
         self.waits_for.clear();

@@ -1,4 +1,5 @@
-//! Connections: accepting within a limit, serving over hyper's `http1`, ending in good order.
+//! HTTP connections: accepts them up to a limit, serves them with hyper's `http1`, and shuts them
+//! down gracefully.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -29,37 +30,39 @@ use crate::app::App;
 use crate::metrics::Metrics;
 use crate::tls::{Arrival, Protocol};
 
-/// How long an open request may still take when the server stops. Held polls end at once.
+/// Grace period for in-flight requests at shutdown. Waiting long polls end immediately.
 const LAST_REQUESTS: Duration = Duration::from_secs(6);
 
-/// Longest head of a request, and what is read ahead of a body.
+/// Size of the read buffer, which limits the request headers and the read-ahead of a body.
 const HEAD_BYTES: usize = 128 << 10;
 
-/// How long a client may leave what was sent unread: large answers are in memory until then.
+/// How long sent data may stay unread by the client. A large response stays in memory until then.
 const UNREAD_MS: u32 = 60_000;
 
-/// How long a guest may take to ask.
+/// Header timeout of an overflow connection, which is accepted after the client limit is reached.
 const GUEST_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long a connection may be idle that came when few were left.
+/// Idle timeout of a connection that was accepted near the connection limit.
 const CROWD_PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a connection over the limit is told when there are too many guests as well.
+/// The response when both the client limit and the overflow limit are reached.
 const CROWDED: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain;charset=UTF-8\r\n\
     Retry-After: 1\r\nConnection: close\r\nContent-Length: 29\r\n\r\ncaused: too many connections;";
 
-/// What a plain connection is told where TLS is required.
+/// The response to a plaintext connection when TLS is required.
 const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain;charset=UTF-8\r\n\
     Connection: close\r\nContent-Length: 33\r\n\r\n\
           caused: this port requires HTTPS;";
 
-/// Serves until `stop`, then answers held polls, lets open requests end and returns.
+/// Serves until `stop` is canceled. Then completes waiting long polls and lets in-flight requests
+/// finish.
 pub(crate) async fn serve(listener: TcpListener, app: App, stop: CancellationToken) {
     let connections = TaskTracker::new();
     let http = Builders::new(&app);
     stop.run_until_cancelled(accept_all(&listener, &app, &http, &connections, &stop)).await;
-    // Else the kernel lets clients in whom nobody answers, and who cannot know that nothing was written.
+    // Otherwise the kernel keeps accepting clients that get no response and cannot know that
+    // nothing was written.
     drop(listener);
     info!(open = connections.len(), "stopping HTTP listener");
     app.node.polls().close();
@@ -78,7 +81,7 @@ struct Builders {
 impl Builders {
     fn new(app: &App) -> Self {
         let mut guest = builder(GUEST_PATIENCE);
-        // One answer, then the next may come.
+        // Close after one response to free the slot.
         guest.keep_alive(false);
         let patience = app.limits.header_patience;
         Self {
@@ -91,12 +94,12 @@ impl Builders {
 
 fn builder(header_patience: Duration) -> http1::Builder {
     let mut http = http1::Builder::new();
-    // Without a timer the time-out would be ignored.
+    // hyper ignores the timeout unless it has a timer.
     http.timer(TokioTimer::new()).header_read_timeout(header_patience);
-    // Old clients look header names up as the reference spells them, `Config-Type` above all.
+    // Old clients look up header names in Nacos's capitalization, especially `Config-Type`.
     http.title_case_headers(true);
-    // What one connection may make this node keep of a request's head. One client puts contents
-    // into the request line, which may have 64 KiB.
+    // Limits the header memory of a connection. One SDK sends config content in the request line,
+    // which may be 64 KiB long.
     http.max_buf_size(HEAD_BYTES);
     http
 }
@@ -145,7 +148,7 @@ async fn accept_all(
                 let (tls, connections, stop) = (Arc::clone(tls), connections.clone(), stop.clone());
                 let receive = async move {
                     let received = tls.receive(stream, peer.ip(), Protocol::Http, &open.metrics);
-                    // Tasks of their own: what a handshake takes is not kept.
+                    // Spawn a new task, so that the memory of the handshake is released.
                     match stop.run_until_cancelled(received).await {
                         Some(Ok(Arrival::Plain(stream))) => {
                             connections.spawn(run(http, stream, handler, stop, open));
@@ -154,7 +157,8 @@ async fn accept_all(
                             connections.spawn(run(http, stream, handler, stop, open));
                         }
                         Some(Ok(Arrival::Unwanted(stream))) => {
-                            // What is left unread when it closes would take the answer with it.
+                            // Closing with unread data resets the connection and would discard the
+                            // response.
                             drop(stream.try_read(&mut [0; 4096]));
                             say(&stream, PLAIN);
                         }
@@ -170,15 +174,16 @@ async fn accept_all(
     }
 }
 
-/// The answer fits into any empty send buffer; if it does not go out, the connection ends all the
-/// same.
+/// Writes a short response without waiting. It fits into any empty send buffer, and the connection
+/// is closed even if the write fails.
 fn say(stream: &TcpStream, answer: &[u8]) {
     if let Err(error) = stream.try_write(answer) {
         debug!(%error, "failed to send error response before closing connection");
     }
 }
 
-/// Takes the parts, not the connection: an argument that is pinned would be kept twice.
+/// Serves one connection. Takes the parts instead of a built connection, because a pinned argument
+/// would be stored in the future twice.
 async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     http: Arc<http1::Builder>,
     stream: S,
@@ -205,10 +210,10 @@ async fn run<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-/// Counts a connection while it is open, and the panic that ended it.
+/// A guard that counts an open connection, and counts a panic that ends it.
 struct Open {
     metrics: Arc<Metrics>,
-    /// Free when the connection is closed.
+    /// Released when the connection closes.
     _place: Seat,
 }
 

@@ -1,5 +1,6 @@
-//! The console: a page and its files, which are built from `crates/server/console` and part of the binary.
-//! Only they are open to everybody: what the page shows comes from the routes that all others use.
+//! Serves the web console, which is built from `crates/server/console` and embedded in the binary.
+//! Only these static files are public. The console gets its data from the same routes as any other
+//! client.
 
 use std::io::Read;
 use std::sync::OnceLock;
@@ -15,32 +16,35 @@ use hyper::header::{
 use super::caller::header;
 use super::response::{Response, TEXT, error_page, respond};
 
-/// Where the page is.
+/// URL path of the console.
 pub(super) const PATH: &str = "/console";
 
-/// What scripts are told where the reference had its console, in its words, by which some know that it lives.
-/// Browsers are sent to [`PATH`].
+/// The response to non-browser clients at the context root, where Nacos had its console before 3.0.
+/// Scripts use this route as a liveness check. Browsers are redirected to [`PATH`].
 const WELCOME: &str =
     "Quorate, a Nacos-compatible server. The console is at /console/ on this port.";
 
-/// Changes with whatever is in the files, so that a browser may keep them for good.
+/// A path segment that changes with the content of the files, so browsers can cache them
+/// indefinitely.
 const PLACE: &str = env!("CONSOLE_PLACE");
 
-/// The same for each packed form of the page.
+/// A weak ETag, shared by the compressed and uncompressed page.
 const PAGE_TAG: &str = concat!("W/\"", env!("CONSOLE_PLACE"), "\"");
 
-/// Nothing but the files of this server. No markup is ever made of text.
+/// The Content Security Policy. It allows only this server's files and forbids creating markup from
+/// strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
      require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// A file of the console.
+/// An embedded console file.
 struct Asset {
     name: &'static str,
     kind: &'static str,
-    /// With gzip.
+    /// The gzip-compressed content.
     packed: &'static [u8],
-    /// Unpacked for the first who wants it so: everybody may ask, and nobody takes memory by that.
+    /// Decompressed on first use and then shared, so unauthenticated requests cannot increase
+    /// memory use.
     plain: OnceLock<Bytes>,
 }
 
@@ -77,7 +81,8 @@ static FILES: [Asset; 5] = [
     file!("LICENSES.txt", "text/plain;charset=UTF-8"),
 ];
 
-/// Answers a `GET` at [`PATH`] or below it. Whatever is no file is a view of the page.
+/// Handles a `GET` at or below [`PATH`]. Any path that is not a static file returns the page, which
+/// does its own routing.
 pub(super) fn answer(headers: &HeaderMap, path: &str) -> Response {
     let Some(asked) = path.strip_prefix("/console/-/") else { return page(headers) };
     let name = asked.strip_prefix(PLACE).and_then(|rest| rest.strip_prefix('/'));
@@ -88,7 +93,7 @@ pub(super) fn answer(headers: &HeaderMap, path: &str) -> Response {
             response.headers_mut().insert(CACHE_CONTROL, lasting);
             response
         }
-        // A page of another release looks for them.
+        // The request comes from a page of another release.
         None => error_page(
             StatusCode::NOT_FOUND,
             "file not found in this release of the console; reload the page",
@@ -140,7 +145,8 @@ fn takes_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// A text for scripts; browsers are sent to the page.
+/// Handles the context root: redirects browsers to the console, and returns a short text to other
+/// clients.
 pub(super) fn welcome(headers: &HeaderMap) -> Response {
     let is_browser = header(headers, &ACCEPT).is_some_and(|kinds| kinds.contains("text/html"));
     let mut response =

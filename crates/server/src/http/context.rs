@@ -1,4 +1,5 @@
-//! The context path: below it are the routes of Nacos, and its clients must be set to the same.
+//! The context path, which is the prefix of all Nacos routes. Clients must be configured with the
+//! same value.
 
 use std::borrow::Cow;
 
@@ -10,10 +11,11 @@ use super::response::{ErrorPageMark, Response, bytes_of};
 use super::route::Route;
 use super::{console, table};
 
-/// The one that clients are set to unless they are told otherwise, and below which the table of routes is.
+/// The default context path of Nacos clients. The route table always uses this one.
 pub(super) const USUAL: &str = "/nacos";
 
-/// The path below the usual context for one below `context`; `None` when it stays what it is.
+/// Maps a path below `context` to the same path below [`USUAL`]. Returns `None` if the path stays
+/// unchanged.
 fn entered(context: &str, path: &str) -> Option<String> {
     // Quorate's own routes ignore the context path. So does the address-server list, whose path
     // several SDKs hard-code.
@@ -23,7 +25,7 @@ fn entered(context: &str, path: &str) -> Option<String> {
     }
     match path.strip_prefix(context).filter(|rest| is_rest(rest)) {
         Some(rest) => Some(format!("{USUAL}{rest}")),
-        // Nothing is there any more.
+        // The default context path is not in use, so map the path to one that has no route.
         None if path.strip_prefix(USUAL).is_some_and(is_rest) => Some(format!("/-{path}")),
         None => None,
     }
@@ -33,13 +35,13 @@ fn is_rest(rest: &str) -> bool {
     rest.is_empty() || rest.starts_with('/')
 }
 
-/// The path that the table of routes knows.
+/// Returns the path as it appears in the route table.
 pub(super) fn inner<'a>(context: &str, path: &'a str) -> Cow<'a, str> {
     let entered = if context == USUAL { None } else { entered(context, path) };
     entered.map_or(Cow::Borrowed(path), Cow::Owned)
 }
 
-/// Gives a request the path that the table of routes knows.
+/// Rewrites the request's path to the form that the route table uses.
 pub(super) fn enter<B>(context: &str, request: &mut Request<B>) {
     let Some(path) = entered(context, request.uri().path()) else { return };
     let text = match request.uri().query() {
@@ -53,12 +55,12 @@ pub(super) fn enter<B>(context: &str, request: &mut Request<B>) {
     }
 }
 
-/// Has an error page name the path that was asked for, where the table of routes knows another.
+/// Replaces the rewritten path in an error page with the path that the client requested.
 pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
     if response.extensions().get::<ErrorPageMark>().is_none() {
         return response;
     }
-    // As JSON has them, without the slash that some messages leave out.
+    // Use the JSON-escaped form, without the leading slash that some messages omit.
     let written = |path: &str| {
         let text = serde_json::to_string(path.trim_start_matches('/')).unwrap_or_default();
         text.trim_matches('"').to_owned()
@@ -70,8 +72,8 @@ pub(super) fn leave(response: Response, inner: &str, asked: &str) -> Response {
     })
 }
 
-/// What to set, for a client that was set to another context path; empty when that is not why nothing was
-/// found.
+/// Returns a hint for a 404 that is caused by a wrong context path or a double slash, or else an
+/// empty string.
 pub(super) fn hint(context: &str, method: &Method, path: &str) -> String {
     let path = path.strip_prefix("/-").unwrap_or(path);
     let inner = path.find("/v").and_then(|at| path.get(at..)).unwrap_or_default();

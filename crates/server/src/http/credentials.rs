@@ -1,4 +1,4 @@
-//! What a request says to prove who asks: in its head, in its query, or in its form.
+//! Extracts credentials from a request's headers, query or form.
 
 use std::borrow::Cow;
 
@@ -15,29 +15,30 @@ static TOKEN: HeaderName = HeaderName::from_static("accesstoken");
 static NAME: HeaderName = HeaderName::from_static("username");
 static PASSWORD: HeaderName = HeaderName::from_static("password");
 
-/// What stands behind a word in `Authorization`.
+/// Returns the value that follows the given scheme in the `Authorization` header.
 #[inline]
 fn authorized<'a>(headers: &'a HeaderMap, word: &str) -> Option<&'a str> {
     header(headers, &AUTHORIZATION)?.strip_prefix(word)
 }
 
-/// Those of the head. Parameters count before headers of the same name.
+/// Returns the credentials in the headers and query. A parameter takes precedence over a header of
+/// the same name.
 #[inline]
 pub(super) fn of_head<B>(request: &Request<B>) -> Credentials<'_> {
     let query = request.uri().query().unwrap_or_default();
     of(request.headers(), |name| first_of_query(query, name))
 }
 
-/// The first value of a parameter whose name is written as it is. Each request is asked: nothing else of
-/// the query is read.
+/// Returns the first value of a query parameter whose name is not percent-encoded. This runs for
+/// every request, so it does not parse the rest of the query.
 #[inline]
 fn first_of_query<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
-    // Bytes are looked at in less time than characters.
+    // Scanning bytes is faster than scanning characters.
     let mut pairs = query.as_bytes().split(|byte| *byte == b'&');
     decode(pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?).ok()
 }
 
-/// Those of the head and the form.
+/// Returns the credentials in the headers and parsed parameters, including the form.
 pub(super) fn of_form<'a>(headers: &'a HeaderMap, pairs: &Pairs<'a>) -> Credentials<'a> {
     of(headers, |name| pairs.first(name).ok().flatten())
 }
@@ -50,8 +51,8 @@ fn of<'a>(headers: &'a HeaderMap, sent: impl Fn(&str) -> Option<Cow<'a, str>>) -
     Credentials::of(bearer, || either("accessToken", &TOKEN), login)
 }
 
-/// A name and a password as Prometheus sends them. Browsers add them by themselves, so they count for
-/// reading alone.
+/// Returns HTTP Basic credentials, which Prometheus sends. Browsers add them automatically, so they
+/// are valid only for reads.
 pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
     let text = authorized(headers, "Basic ").and_then(base64::decoded);
     let Some(text) = text.and_then(|bytes| String::from_utf8(bytes).ok()) else {
@@ -66,7 +67,7 @@ pub(super) fn basic(headers: &HeaderMap) -> Credentials<'static> {
     }
 }
 
-/// A signature with the cluster's secret.
+/// Returns the request signature made with the cluster secret, if present.
 pub(super) fn signature(headers: &HeaderMap) -> Option<&str> {
     authorized(headers, SCHEME)
 }

@@ -1,4 +1,4 @@
-//! Who answers a request: past what holds for all of them, one `match` over the routes.
+//! Request dispatch: runs the checks common to all routes, then calls the route's handler.
 
 use std::net::IpAddr;
 
@@ -23,7 +23,7 @@ use super::{
 use crate::access::LastCaller;
 use crate::app::App;
 
-/// Answers one request of a connection from `peer`.
+/// Handles one request from `peer`.
 pub(super) fn handle<B>(
     app: &App,
     peer: IpAddr,
@@ -44,7 +44,7 @@ where
     answering.map(move |response| context::leave(response, &inner, &asked))
 }
 
-/// The same, below the context path that the table of routes knows.
+/// Handles a request whose path has been rewritten to the default context path.
 fn handle_here<B>(app: &App, peer: IpAddr, last: &LastCaller, request: Request<B>) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
@@ -57,7 +57,7 @@ where
     gate::enter(app, peer, last, row, request.map(RequestBody::Coming))
 }
 
-/// Answers a request that was let in.
+/// Calls the handler for a request that passed the route's authorization check.
 pub(super) fn serve<B>(
     app: &App,
     client: Client,
@@ -163,7 +163,7 @@ where
     }
 }
 
-/// A publish or a remove of v1, unless the form in its body selects another row.
+/// Handles a v1 publish or remove, unless the form in the body selects another route.
 async fn serve_by_form<B>(
     app: App,
     client: Client,
@@ -191,12 +191,12 @@ where
     finish(&app, row, response)
 }
 
-/// What no route does, whatever its dialect.
+/// Returns an error if the node cannot serve data yet, or if the request is a cross-site write.
 fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Option<Response> {
     if row.route.is_of_data() && !app.node.may_serve() {
         return Some(probe::undecided());
     }
-    // A write waits until there is a leader.
+    // Writes are not rejected here, because they wait for a leader.
     if row.route.is_of_data() && !row.need.changes() && !app.node.has_state() {
         return Some(busy(STARTS));
     }
@@ -207,7 +207,8 @@ fn refused<B>(app: &App, peer: IpAddr, row: &Row, request: &Request<B>) -> Optio
     })
 }
 
-/// Answers who came when there was no room: probes and operators get what they ask for.
+/// Handles a request on an overflow connection. Only health probes, metrics and cluster
+/// administration are served.
 pub(super) fn handle_guest<B>(app: &App, peer: IpAddr, request: Request<B>) -> Answering
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
@@ -232,7 +233,7 @@ where
     Answering::now(crowded)
 }
 
-/// The routes that need no body and wait for nothing.
+/// Handles the routes that read no body and never wait.
 fn plain<B>(app: &App, client: &Client, route: Route, request: &Request<B>) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     match route {
@@ -292,7 +293,7 @@ pub(super) fn now(app: &App, row: &Row, response: Response) -> Answering {
     Answering::now(finish(app, row, response))
 }
 
-/// What holds for all answers of a route.
+/// Applies cache headers, the response memory budget, `Retry-After` and metrics to a response.
 pub(super) fn finish(app: &App, row: &Row, mut response: Response) -> Response {
     if row.route.is_never_stored() {
         never_store(response.headers_mut());

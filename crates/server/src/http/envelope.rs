@@ -1,5 +1,5 @@
-//! The envelopes of the administration routes and their failures: one
-//! refusal, written as each generation writes it.
+//! Response envelopes of the administrative routes, and their errors in the format of each API
+//! version.
 
 use hyper::StatusCode;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::app::NoWalk;
 use crate::failure::Failure;
 use crate::operations::Page;
 
-/// A page.
+/// One page of results.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PageRow<T> {
@@ -31,7 +31,7 @@ impl<T> PageRow<T> {
     }
 }
 
-/// Which generation of routes is spoken.
+/// The Nacos API version of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// `/v1`
@@ -45,23 +45,23 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    /// Whether it is one of the third generation.
+    /// Returns whether this is a v3 API.
     pub(crate) const fn is_v3(self) -> bool {
         matches!(self, Self::Admin | Self::Console)
     }
 
-    /// The parameter that names the group.
+    /// Returns the name of the group parameter.
     pub(crate) const fn group(self) -> &'static str {
         if self.is_v3() { "groupName" } else { "group" }
     }
 
-    /// The parameter that names the namespace.
+    /// Returns the name of the namespace parameter.
     pub(crate) const fn namespace(self) -> &'static str {
         if matches!(self, Self::V1) { "tenant" } else { "namespaceId" }
     }
 }
 
-/// A code of the second envelope with its text.
+/// A result code and its message in the v2 and v3 envelope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Code(pub(crate) u32, pub(crate) &'static str);
 
@@ -80,14 +80,14 @@ impl Code {
     pub(crate) const SERVER: Self = Self(30000, "server error");
 }
 
-/// Why a request of the administration is not done.
+/// An error of an administrative request.
 #[derive(Debug)]
 pub(crate) enum Trouble {
-    /// A status, a code and a text of our own.
+    /// An error with an explicit status, code and message.
     Known(StatusCode, Code, String),
-    /// A failed operation.
+    /// A failed domain operation.
     Failed(Failure),
-    /// An answer that is written already: what came before the operation.
+    /// An already rendered response, from a check that ran before the operation.
     Written(Box<Response>),
 }
 
@@ -124,22 +124,22 @@ impl From<NoWalk> for Trouble {
 }
 
 impl Trouble {
-    /// 400, a parameter that may not be so.
+    /// Returns a 400 error for an invalid parameter.
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
         Self::Known(StatusCode::BAD_REQUEST, Code::INVALID, text.into())
     }
 
-    /// 400, a parameter that is not there.
+    /// Returns a 400 error for a missing parameter.
     pub(crate) fn missing(text: impl Into<String>) -> Self {
         Self::Known(StatusCode::BAD_REQUEST, Code::MISSING, text.into())
     }
 
-    /// 404.
+    /// Returns a 404 error.
     pub(crate) fn not_found(text: impl Into<String>) -> Self {
         Self::Known(StatusCode::NOT_FOUND, Code::NOT_FOUND, text.into())
     }
 
-    /// The answer.
+    /// Renders the error in the format of the given API version.
     pub(crate) fn write(self, dialect: Dialect) -> Response {
         match self {
             Self::Written(response) => *response,
@@ -190,7 +190,7 @@ struct Rest<'a, T> {
     no_right: bool,
 }
 
-/// The first envelope, of v1.
+/// Returns a response in the v1 envelope.
 pub(crate) fn rest(code: u32, message: Option<&str>, data: impl Serialize) -> Response {
     let no_right = matches!(code, 401 | 403);
     json(StatusCode::OK, &JSON, &Rest { code, message, data, no_right })
@@ -203,23 +203,23 @@ struct Enveloped<T> {
     data: T,
 }
 
-/// The second envelope, of v2 and v3.
+/// Returns a response in the v2 and v3 envelope.
 pub(crate) fn result(status: StatusCode, code: Code, data: impl Serialize) -> Response {
     let Code(code, message) = code;
     json(status, &PLAIN_JSON, &Enveloped { code, message, data })
 }
 
-/// Success in the second envelope.
+/// Returns a successful response in the v2 and v3 envelope.
 pub(crate) fn success(data: impl Serialize) -> Response {
     result(StatusCode::OK, Code::SUCCESS, data)
 }
 
-/// A bare value, as v1 answers many things.
+/// Returns a value without an envelope, as many v1 routes do.
 pub(crate) fn bare(data: impl Serialize) -> Response {
     json(StatusCode::OK, &JSON, &data)
 }
 
-/// Nothing at all, as v1 answers what is not there.
+/// Returns an empty 200 response, which v1 uses for "not found".
 pub(crate) fn nothing() -> Response {
     respond(StatusCode::OK, &JSON, "")
 }

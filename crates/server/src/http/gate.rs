@@ -1,5 +1,6 @@
-//! The one way in where rights count: who asks is found out before anything else is read of a request, and
-//! whoever may not is answered here. Single keys are judged where a dialect has read them.
+//! The auth middleware, which every request passes through. It authenticates the caller and checks
+//! the route's permission before any handler runs. Handlers authorize individual keys after parsing
+//! them.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -26,7 +27,7 @@ use crate::budget::Share;
 use crate::rate::OVER_RATE;
 use crate::text::pairs::Pairs;
 
-/// A request's body: as it comes, or whole, when it was read to find out who asks.
+/// A request body that is still streaming, or that was buffered to find the credentials in it.
 pub(super) enum RequestBody<B> {
     Coming(B),
     Whole(Full<Bytes>),
@@ -64,7 +65,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for RequestBody<B> {
     }
 }
 
-/// Lets a request in, or answers it.
+/// Applies rate limits and authorization, and then dispatches or rejects the request.
 pub(super) fn enter<B>(
     app: &App,
     peer: IpAddr,
@@ -83,7 +84,7 @@ where
     if stance == Stance::Open {
         return serve(app, (peer, Caller::anybody()), row, request);
     }
-    // 403 would have clients give up what they have: it is said by who knows.
+    // Clients discard their cached data on 403, so return 503 until the node knows the permissions.
     if stance == Stance::Starting && row.route.is_of_data() {
         return dispatch::now(app, row, busy(STARTS));
     }
@@ -104,11 +105,12 @@ where
         None => {
             let app = app.clone();
             Answering::later(async move {
-                // In memory of its own: the answer may be long in coming.
+                // Boxed so that its memory is released before a long wait for the response.
                 match Box::pin(identify(&app, peer, need, request)).await {
                     Ok((caller, request, share)) => {
                         let answering = admit(&app, peer, caller, row, request);
-                        // From here on the body counts as that of somebody who is known.
+                        // From here on, the body is charged to the budget of authenticated
+                        // requests.
                         drop(share);
                         answering.response().await
                     }
@@ -126,7 +128,7 @@ fn over_rate(app: &App) -> Response {
     response
 }
 
-/// What the head says to prove who asks.
+/// Returns the credentials in the headers and query.
 #[inline]
 fn given<B>(request: &Request<B>, need: Need) -> Credentials<'_> {
     let given = credentials::of_head(request);
@@ -158,7 +160,8 @@ impl From<Busy> for Refused {
     }
 }
 
-/// Finds out who asks where that takes time: a password is checked, or the body has to be read.
+/// Authenticates a request on the slow path, where a password must be verified or the body must be
+/// read.
 async fn identify<B>(
     app: &App,
     peer: IpAddr,
@@ -201,7 +204,7 @@ where
     Ok((caller, request, share))
 }
 
-/// What a form says to prove who asks.
+/// Returns the credentials of a request with a form body.
 fn of_form<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
     let (headers, query) = (request.headers(), request.uri().query().unwrap_or_default());
     let pairs = Pairs::parse(query, body::form(headers, bytes)).ok();
@@ -209,7 +212,8 @@ fn of_form<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
     given.map_or(Credentials::None, Credentials::into_owned)
 }
 
-/// Lets a caller in to a route, or not.
+/// Checks the route's permission and the user's rate limit, and dispatches the request if both
+/// pass.
 #[inline]
 fn admit<B>(
     app: &App,
@@ -242,7 +246,7 @@ where
     }
 }
 
-/// Answers, and notes what operators do.
+/// Dispatches the request, and records it in the audit log if it is administrative.
 #[inline]
 fn serve<B>(
     app: &App,
@@ -273,7 +277,8 @@ where
     })
 }
 
-/// A node that has just started may not know a right that was given while it was away.
+/// Renders a denial. A starting node returns 503 instead, because it may not have applied a recent
+/// grant yet.
 fn page(app: &App, denied: &Denied, path: &str) -> Response {
     if app.node.has_started() {
         denial::page(denied, path)
@@ -284,7 +289,7 @@ fn page(app: &App, denied: &Denied, path: &str) -> Response {
     }
 }
 
-/// Writes what a dialect has said of a key that its caller may not have.
+/// Replaces a handler's denial placeholder with the final error page.
 #[inline]
 fn write_denial(app: &App, response: &mut Response, path: &str) {
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {

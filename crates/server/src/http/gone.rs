@@ -1,23 +1,22 @@
-//! Routes of v1 and v2 that belong to the console or to administrators: where the settings switch
-//! them off, 410 as in the reference. The routes that the texts recommend are those
-//! of the third generation.
+//! Returns 410, like Nacos, for v1 and v2 console and admin routes that are disabled by a setting.
+//! The messages recommend the matching v3 routes.
 
 use hyper::StatusCode;
 
 use super::response::{Response, error_page};
 use crate::app::{App, Limits};
 
-/// A setting that switches off routes of v1 and v2.
+/// A setting that can disable v1 and v2 routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compatibility {
-    /// For those of the console.
+    /// Controls the console routes.
     Console,
-    /// For those of administrators.
+    /// Controls the admin routes.
     Admin,
 }
 
 impl Compatibility {
-    /// Its key among this server's settings.
+    /// Returns the name of the Quorate setting.
     #[cfg(test)]
     pub(crate) const fn key(self) -> &'static str {
         match self {
@@ -41,10 +40,11 @@ impl Compatibility {
     }
 }
 
-/// By which setting a route goes, and what is recommended instead: method and path, or nothing.
+/// The setting that controls a route, and the recommended replacement as `METHOD path`, which may
+/// be empty.
 pub(crate) type Switch = (Compatibility, &'static str);
 
-/// The answer to a route that the settings switch off.
+/// Returns the 410 response if the route is disabled.
 #[inline]
 pub(crate) fn switched_off(app: &App, switch: Option<Switch>, path: &str) -> Option<Response> {
     let (by, instead) = switch.filter(|(by, _)| !by.is_on(&app.limits))?;

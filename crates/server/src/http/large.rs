@@ -1,5 +1,5 @@
-//! Answers that take much memory: each has a share of what all together may take until it is sent, so that
-//! nobody who reads slowly makes the server grow.
+//! Memory limits for large responses. Each holds a reservation in a shared budget until it is sent,
+//! so slow readers cannot exhaust the server's memory.
 
 use hyper::StatusCode;
 use hyper::body::Body as _;
@@ -10,11 +10,11 @@ use crate::app::App;
 use crate::budget::{COUNTED_BYTES, Share};
 use crate::failure::Failure;
 
-/// Writes an answer that has a content of so many bytes in it, as soon as there is room for it; a large one off
-/// the request threads.
+/// Waits for budget and then builds a response that contains `bytes` of config content. A large
+/// response is built off the request threads.
 ///
 /// # Errors
-/// [`Failure::AnswersInFlight`]: there was no room in time.
+/// [`Failure::AnswersInFlight`] if no budget became available before the deadline.
 pub(super) async fn with_content(
     app: &App,
     bytes: usize,
@@ -38,7 +38,8 @@ pub(super) async fn with_content(
     Ok(written.unwrap_or_else(broken))
 }
 
-/// Counts an answer that nobody has counted before it was written; where there is no room it is not sent.
+/// Charges a finished response to the budget unless it already has a reservation. Replaces it with
+/// an error if the budget is exhausted.
 pub(super) fn counted(app: &App, response: Response) -> Response {
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
     if bytes <= COUNTED_BYTES || response.extensions().get::<HasShare>().is_some() {

@@ -1,5 +1,5 @@
-//! `/quorate/v1/locks`: locks that are renewed and let go by who took them. JSON in and out; described
-//! by `docs/openapi.json`.
+//! `/quorate/v1/locks`: locks that only their holder can renew and release. Requests and responses
+//! are JSON, as described in `docs/openapi.json`.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::operations::lock::{self, LONGEST, LockName, Owner};
 
-/// What is asked.
+/// The lock routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockRoute {
     /// `POST /quorate/v1/locks/acquire`
@@ -53,9 +53,9 @@ struct Released {
     token: u64,
 }
 
-/// Why it was not done.
+/// An error of a lock request.
 enum LockRefusal {
-    /// The status and the members of the answer.
+    /// The status and JSON body of the response.
     Told(StatusCode, Value),
     Denied(Denied),
 }
@@ -82,7 +82,7 @@ impl From<Failure> for LockRefusal {
     }
 }
 
-/// Answers one request.
+/// Handles a lock request.
 pub(crate) async fn answer<B>(
     app: App,
     caller: Caller,

@@ -1,5 +1,7 @@
-//! Logging in, as clients of every age do it. Where rights do not count, any name and password will do, as in
-//! the reference; who is known gets a token all the same, so that nobody is cut off when they begin to count.
+//! Password login for all Nacos client versions.
+//!
+//! Unless access control is enforced, any name and password are accepted, as in Nacos. Valid
+//! credentials still get a real token, so enabling enforcement does not lock those clients out.
 
 pub(crate) mod browser;
 
@@ -23,7 +25,8 @@ use crate::audit::{AuditEvent, Outcome};
 use crate::operations::access::has_user;
 use crate::text::pairs::Pairs;
 
-/// Seconds after which those log in again who got no token: by then they may be known.
+/// The `tokenTtl`, in seconds, for a client that got no real token. Its user may exist by the next
+/// login.
 const AGAIN_AFTER: u64 = 600;
 /// Longest `tokenTtl` reported to Java clients, in seconds. The token itself stays valid for `token_ttl`.
 ///
@@ -42,7 +45,7 @@ struct LoginBody<'a> {
     username: &'a str,
 }
 
-/// `POST /nacos/v1/auth/login` and its sisters.
+/// Handles `POST /nacos/v1/auth/login` and its aliases.
 pub(crate) async fn answer<B>(app: App, peer: IpAddr, head: Parts, body: B) -> Response
 where
     B: Body<Data = Bytes> + Unpin,
@@ -58,11 +61,11 @@ fn is_sent(pairs: &Pairs<'_>, name: &str) -> bool {
     matches!(pairs.first(name), Ok(Some(_)))
 }
 
-/// The name and the password, or a token: those of the third generation take that, too.
+/// Reads the user name and password. The v3 route also accepts a token.
 fn read<'a>(head: &'a Parts, pairs: &Pairs<'a>) -> Result<Credentials<'a>, Refused> {
     let path = head.uri.path();
     match credentials::of_form(&head.headers, pairs) {
-        // An old one may come with a password: that counts.
+        // A client may send its old token together with a password. The password takes precedence.
         Credentials::Token(token) if path.contains("/v3/") && !is_sent(pairs, "password") => {
             return Ok(Credentials::Token(token));
         }
@@ -100,7 +103,7 @@ async fn log_in(app: &App, peer: IpAddr, head: &Parts, body: &[u8]) -> Result<Re
             let name = if name.is_empty() { "nacos" } else { &name };
             told(name, NO_TOKEN, AGAIN_AFTER, true)
         }
-        // Its users may be on their way.
+        // The node may not have replicated the users yet.
         None if !app.node.has_started() || app.access.stance() == Stance::Starting => busy(STARTS),
         None => {
             let text = "User not found! Please check user exist or password is right!";

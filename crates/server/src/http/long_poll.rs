@@ -1,56 +1,56 @@
-//! The text of a long poll: `Listening-Configs` → words of each line, and changed keys → answer.
+//! The long poll wire format: parses `Listening-Configs` into lines of fields, and encodes changed
+//! keys.
 //!
-//! Only text: what the words mean is decided in `v1/listen.rs`. Depends on `pairs` alone, so that
-//! the fuzz targets can include it.
+//! This module handles syntax only; `v1/listen.rs` interprets the fields. It depends only on
+//! `pairs`, so that the fuzz targets can include it.
 
 use std::borrow::Cow;
 
 use crate::text::pairs::{decode, encode};
 
-/// Ends a word.
+/// The field separator.
 const WORD: char = '\u{2}';
-/// Ends a line.
+/// The line terminator.
 const LINE: char = '\u{1}';
 
-/// What one line asks for.
+/// One line of `Listening-Configs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListenLine<'a> {
-    /// First word.
+    /// The first field.
     pub(crate) data_id: &'a str,
-    /// Second word.
+    /// The second field.
     pub(crate) group: &'a str,
-    /// Third word: the md5 that the client has, empty when it has none.
+    /// The third field: the MD5 of the client's content, empty if it has none.
     pub(crate) md5: &'a str,
-    /// Fourth word, empty when there is none.
+    /// The fourth field, empty if missing.
     pub(crate) tenant: &'a str,
 }
 
-/// The words of a line as the parameter check reads it: any but the first two may be missing.
+/// A line as the parameter check reads it. Only the first two fields are required.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CheckedLine<'a> {
-    /// First word.
+    /// The first field.
     pub(crate) data_id: &'a str,
-    /// Second word.
+    /// The second field.
     pub(crate) group: &'a str,
-    /// Fourth word of exactly four.
+    /// The fourth field, if there are exactly four.
     pub(crate) tenant: Option<&'a str>,
 }
 
-/// A text that is no list of lines.
+/// The `Listening-Configs` value is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct InvalidProbe;
 
-/// The second decoding of the parameter: the form was decoded once already. A client may encode
-/// once or twice.
+/// Decodes the parameter a second time, after form decoding. Clients encode it once or twice.
 ///
 /// # Errors
-/// [`InvalidProbe`] when it is not percent-encoded UTF-8.
+/// [`InvalidProbe`] if it is not valid percent-encoded UTF-8.
 pub(crate) fn decode_again(parameter: &str) -> Result<Cow<'_, str>, InvalidProbe> {
     decode(parameter.as_bytes()).map_err(|_| InvalidProbe)
 }
 
-/// The lines as the parameter check in front of the controller sees them: empty pieces at the end
-/// do not count, a line without end does. Not collected, for a large text may have millions.
+/// Splits lines like Nacos's parameter check, which ignores trailing empty parts and includes an
+/// unterminated line. Returns an iterator, because a large value may have millions of lines.
 pub(crate) fn checked_lines(
     text: &str,
 ) -> impl Iterator<Item = Result<CheckedLine<'_>, InvalidProbe>> {
@@ -71,7 +71,7 @@ fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidProbe> {
     Ok(CheckedLine { data_id, group, tenant })
 }
 
-/// The lines as the controller reads them. Text after the last line end is ignored.
+/// Splits lines like Nacos's controller, which ignores any text after the last terminator.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = Result<ListenLine<'_>, InvalidProbe>> {
     let ended = text.rsplit_once(LINE).map(|(ended, _)| ended.split(LINE));
     ended.into_iter().flatten().map(line)
@@ -89,7 +89,7 @@ fn line(text: &str) -> Result<ListenLine<'_>, InvalidProbe> {
     Ok(ListenLine { data_id, group, md5, tenant })
 }
 
-/// Appends one changed key to an answer. `tenant` is there when the client named one.
+/// Appends a changed key to a response body. `tenant` is set only if the client sent one.
 pub(crate) fn write_changed(data_id: &str, group: &str, tenant: Option<&str>, into: &mut String) {
     encode(data_id, into);
     into.push_str("%02");
@@ -101,8 +101,8 @@ pub(crate) fn write_changed(data_id: &str, group: &str, tenant: Option<&str>, in
     into.push_str("%01");
 }
 
-/// Entry point of the fuzz target `probe`: whatever the bytes, decoding ends, and what it accepts
-/// is what was sent.
+/// Entry point of the `probe` fuzz target. Checks that decoding terminates on any input and that
+/// accepted lines round-trip.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz_probe(bytes: &[u8]) {
     let Ok(parameter) = std::str::from_utf8(bytes) else { return };

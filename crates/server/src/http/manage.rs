@@ -1,6 +1,5 @@
-//! Administration of configurations over HTTP in its generations: v1's console forms, v2, v3 admin
-//! and v3 console. One function for each thing that can be asked; what differs
-//! between generations is how parameters are called and how the answer is wrapped.
+//! Config administration over HTTP: the v1 console routes, v2, v3 admin and v3 console. Each
+//! operation has one handler. The API versions differ in parameter names and response envelopes.
 
 mod capacity;
 mod config;
@@ -41,7 +40,7 @@ use crate::parameters;
 use crate::text::flag;
 use crate::text::pairs::Pairs;
 
-/// A request of the administration, whole.
+/// A config administration request with its buffered body.
 pub(crate) struct ManageRequest {
     app: App,
     dialect: Dialect,
@@ -52,7 +51,7 @@ pub(crate) struct ManageRequest {
     whole: Whole,
 }
 
-/// Answers one.
+/// Handles a config administration request.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -78,9 +77,10 @@ where
     }
 }
 
-/// Why a request is not even read.
+/// Returns a denial, before the body is read, if an operator-only route is called by a non-local,
+/// unauthorized client.
 fn refusal(client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response> {
-    // A page can have a browser get anything, also under a name that it gave this machine.
+    // With DNS rebinding, a page can make a local browser send any `GET`, so check the `Host` too.
     let is_asked_here = !head.method.is_safe() || caller::names_this_machine(&head.headers);
     let is_here = || caller::is_local(&head.headers, client.peer) && is_asked_here;
     let is_allowed = !asked.is_for_operators() || client.caller.is_proven() || is_here();
@@ -91,7 +91,7 @@ fn refusal(client: &Client, asked: ConfigRoute, head: &Parts) -> Option<Response
     })
 }
 
-/// Answers one whose body was read, by which it was found out what it asks.
+/// Handles a request whose body has already been read to select the route.
 pub(crate) async fn answer_form(
     app: App,
     client: Client,
@@ -127,7 +127,7 @@ async fn answer_whole(
 
 impl ManageRequest {
     async fn run(self) -> Result<Response, Trouble> {
-        // A publish can do it, and an import looks when it reads its file.
+        // Publish supports dry runs. Import checks the option itself when it reads its file.
         let can_be_dry =
             matches!(self.operation, ConfigOperation::Publish | ConfigOperation::Import);
         if self.writes && !can_be_dry && self.is_dry_run()? {
@@ -181,13 +181,14 @@ impl ManageRequest {
         }
     }
 
-    /// Waits until this node has what was written at others before: what is not found is not changed.
+    /// Waits until this node has applied all earlier writes. Otherwise a bulk change could miss a
+    /// config that was just written on another node.
     async fn settled(&self) -> Result<(), Trouble> {
         let barrier = self.app.node.read_barrier(self.app.deadline()).await;
         barrier.map_err(|error| Failure::Read(error).into())
     }
 
-    /// Waits until this node's state is as new as the request wants it to be.
+    /// Waits until this node's state meets the request's consistency options.
     async fn fresh(&self) -> Result<(), Trouble> {
         let freshness = {
             let pairs = self.pairs()?;
@@ -199,7 +200,7 @@ impl ManageRequest {
         Ok(await_freshness(&self.app.node, freshness, self.app.deadline()).await?)
     }
 
-    /// Whether it says that nothing is to be done.
+    /// Returns whether the request asks for a dry run.
     fn is_dry_run(&self) -> Result<bool, Trouble> {
         Ok(is_dry_run(&self.pairs()?).map_err(malformed)?)
     }
@@ -210,7 +211,7 @@ impl ManageRequest {
         Ok(Pairs::parse(query, form).map_err(malformed)?)
     }
 
-    /// The parameters, past the check in front of all operations.
+    /// Returns the parameters after running the parameter check.
     fn checked(&self) -> Result<Pairs<'_>, Trouble> {
         let pairs = self.pairs()?;
         match self.dialect {
@@ -221,20 +222,20 @@ impl ManageRequest {
         Ok(pairs)
     }
 
-    /// A parameter, `None` when it is blank or was not sent.
+    /// Returns a parameter, or `None` if it is missing or blank.
     fn filled(&self, pairs: &Pairs<'_>, name: &str) -> Result<Option<String>, Trouble> {
         let value = pairs.first(name).map_err(malformed)?;
         Ok(value.filter(|value| !value.trim().is_empty()).map(|value| value.into_owned()))
     }
 
-    /// A flag, as the reference's framework reads one.
+    /// Parses a boolean parameter like Spring does in Nacos.
     fn flag(&self, pairs: &Pairs<'_>, name: &str, default: bool) -> Result<bool, Trouble> {
         let Some(text) = self.filled(pairs, name)? else { return Ok(default) };
         let wrong = || Trouble::invalid(format!("Invalid boolean value [{text}]"));
         flag::parse(text.trim()).ok_or_else(wrong)
     }
 
-    /// A parameter that must be there.
+    /// Returns a required parameter.
     fn required(&self, pairs: &Pairs<'_>, name: &'static str) -> Result<String, Trouble> {
         if self.dialect == Dialect::V1 {
             let value = pairs.first(name).map_err(malformed)?;
@@ -244,7 +245,8 @@ impl ManageRequest {
         if self.dialect == Dialect::V2
             && matches!(self.operation, ConfigOperation::Get | ConfigOperation::Remove)
         {
-            // No form: a blank value is one.
+            // Nacos does not bind these routes to a form object, so a blank value counts as
+            // present.
             let value = pairs.first(name).map_err(malformed)?;
             let text = format!(
                 "Required request parameter '{name}' for method parameter type String is not present"
@@ -258,7 +260,7 @@ impl ManageRequest {
         self.filled(pairs, name)?.ok_or_else(missing)
     }
 
-    /// Refuses a request without a parameter, which may be blank.
+    /// Fails if the parameter is missing. A blank value is accepted.
     fn sent(&self, pairs: &Pairs<'_>, name: &'static str) -> Result<(), Trouble> {
         match pairs.first(name).map_err(malformed)? {
             Some(_) => Ok(()),
@@ -266,7 +268,7 @@ impl ManageRequest {
         }
     }
 
-    /// The configuration that is asked about.
+    /// Returns the key of the requested config.
     fn key(&self, pairs: &Pairs<'_>) -> Result<GroupKey, Trouble> {
         let (data_id, group) = if self.dialect.is_v3() {
             let group = self.required(pairs, "groupName")?;
@@ -277,7 +279,7 @@ impl ManageRequest {
         };
         let mut namespace = pairs.first(self.dialect.namespace()).map_err(malformed)?;
         if self.operation == ConfigOperation::Get {
-            // By the name of v1, too.
+            // This route also accepts the v1 parameter name.
             namespace = namespace.or(pairs.first("tenant").map_err(malformed)?);
         }
         let namespace = namespace.unwrap_or_default();
@@ -288,18 +290,18 @@ impl ManageRequest {
             .map_err(|why| Trouble::invalid(why.replace("tenant", "namespaceId")))
     }
 
-    /// The configuration that is asked about, if the caller may do this to it.
+    /// Returns the key of the requested config, authorized for action `A`.
     fn allowed<A: Doing>(&self, pairs: &Pairs<'_>) -> Result<Allowed<A, GroupKey>, Trouble> {
         Ok(self.client.caller.may(self.key(pairs)?)?)
     }
 
-    /// The namespace that is asked about; blank is the public one.
+    /// Returns the requested namespace. Blank means `public`.
     fn namespace(&self, pairs: &Pairs<'_>, name: &str) -> Result<NamespaceId, Trouble> {
         let text = pairs.first(name).map_err(malformed)?.unwrap_or_default();
         NamespaceId::parse_or_public(&text).map_err(|_| Trouble::invalid(format!("invalid {name}")))
     }
 
-    /// Number and size of the page that is asked for.
+    /// Returns the requested page number and page size.
     fn page(
         &self,
         pairs: &Pairs<'_>,
@@ -319,7 +321,7 @@ impl ManageRequest {
         Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(largest)))
     }
 
-    /// Who asks.
+    /// Returns the author to record with a change.
     fn writer(&self, pairs: &Pairs<'_>) -> Result<Writer, Trouble> {
         let mut user = None;
         for name in ["src_user", "srcUser"] {

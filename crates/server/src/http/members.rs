@@ -1,5 +1,5 @@
-//! The members as the reference lists them. What would change them there is
-//! answered as not allowed: `quorate cluster` and `/quorate/v1/cluster/change` do that.
+//! Nacos's cluster member routes. The routes that would change the membership report "not allowed";
+//! use `quorate cluster` or `/quorate/v1/cluster/change` instead.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,11 @@ use super::subject::NotDone;
 use crate::app::App;
 use crate::text::pairs::{Form, Malformed, Pairs};
 
-/// The release whose wire this server speaks; members of that release read it.
+/// The Nacos version whose protocol this server implements. It is reported to Nacos members and
+/// tools.
 pub(super) const SPOKEN_RELEASE: &str = "3.1.0";
 
-/// What is asked of the list of members.
+/// The cluster member routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MembersRoute {
     /// `GET /nacos/serverlist`
@@ -28,25 +29,25 @@ pub(crate) enum MembersRoute {
     Reachable,
     /// `GET /nacos/v1/core/cluster/health`
     HealthV1,
-    /// `GET /nacos/v2/core/cluster/node/self`, also of v3
+    /// `GET /nacos/v2/core/cluster/node/self` and its v3 equivalent
     This,
-    /// `GET /nacos/v2/core/cluster/node/list`, also of v3
+    /// `GET /nacos/v2/core/cluster/node/list` and its v3 equivalent
     List,
     /// `GET /nacos/v3/console/core/cluster/nodes`
     ListByKeyword,
     /// `GET /nacos/v2/core/cluster/node/self/health`
     Health,
-    /// `POST /nacos/v1/core/cluster/report`, among members of the reference before 3.0.
+    /// `POST /nacos/v1/core/cluster/report`, used between Nacos members before 3.0
     Report,
-    /// `GET /nacos/v1/cs/communication/…`, between members before 3.0
+    /// `GET /nacos/v1/cs/communication/…`, used between Nacos members before 3.0
     Inner,
-    /// A change by the reference's means, in v1.
+    /// A membership change through the v1 API.
     ChangeV1,
-    /// A change by the reference's means.
+    /// A membership change through the v2 or v3 API.
     Change,
 }
 
-/// Answers without waiting.
+/// Handles a member request from local state, without waiting.
 pub(super) fn answer(app: &App, asked: MembersRoute, request: (&Method, &str, &str)) -> Response {
     let (method, path, query) = request;
     let filter = match MemberFilter::parse(query) {
@@ -106,7 +107,7 @@ fn below_context(path: &str) -> &str {
     path.strip_prefix("/nacos").unwrap_or(path)
 }
 
-/// The reference's words for the routes that it closed itself.
+/// Returns the message that Nacos uses for the routes that it has disabled itself.
 fn not_allowed(what: &str) -> String {
     format!("{what} API not allow to use temporarily.")
 }
@@ -120,7 +121,7 @@ fn new(data: impl Serialize) -> Response {
     json(StatusCode::OK, &PLAIN_JSON, &Envelope { code: 0, message: "success", data })
 }
 
-/// This node, member or not.
+/// Describes this node, even if it is not a member.
 fn this(status: &Status) -> NacosMember {
     let mine = list(status).into_iter().find(|member| member.address == status.me.http);
     mine.unwrap_or_else(|| {
@@ -144,7 +145,7 @@ fn begin_with(status: &Status, keyword: &str) -> Vec<NacosMember> {
     members.filter(|member| member.address.starts_with(keyword)).collect()
 }
 
-/// Those whose address begins so and whose state is this one.
+/// Lists the members that match the address prefix and the state.
 fn filtered(status: &Status, filter: &MemberFilter) -> Response {
     let state = match filter.state.as_deref().map(known_state) {
         None => None,
@@ -180,7 +181,7 @@ impl MemberFilter {
 
 const UP: &str = "UP";
 
-/// The envelope of v1.
+/// The v1 response envelope.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct MembersEnvelope<T> {
@@ -190,7 +191,7 @@ struct MembersEnvelope<T> {
     no_right: bool,
 }
 
-/// The envelope of v2 and v3.
+/// The v2 and v3 response envelope.
 #[derive(Serialize)]
 struct Envelope<'a, T> {
     code: u32,
@@ -198,7 +199,7 @@ struct Envelope<'a, T> {
     data: T,
 }
 
-/// A member in the order of the reference.
+/// A member, with fields in Nacos's order.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct NacosMember {
@@ -268,7 +269,7 @@ struct NamingAbility {
     support_jraft: bool,
 }
 
-/// The reference's states, in any case.
+/// Parses a Nacos member state, ignoring case.
 fn known_state(text: &str) -> Option<&'static str> {
     let states = ["STARTING", UP, "SUSPICIOUS", "DOWN", "ISOLATION"];
     states.into_iter().find(|state| state.eq_ignore_ascii_case(text))
@@ -286,7 +287,7 @@ fn group(status: &Status) -> RaftGroup {
     }
 }
 
-/// All of them, by address.
+/// Returns all members, sorted by address.
 pub(super) fn list(status: &Status) -> Vec<NacosMember> {
     let group = group(status);
     let mut members: Vec<NacosMember> =

@@ -1,9 +1,8 @@
-//! Naming over HTTP in its generations: v1, v2, v3's clients, v3 admin and v3 console.
-//! One function for each thing that can be asked; what differs between generations is how
-//! parameters are called and how the answer is wrapped.
+//! Service discovery over HTTP: v1, v2, v3 client, v3 admin and v3 console. Each operation has one
+//! handler. The API versions differ in parameter names and response envelopes.
 //!
-//! The list of a service is the hot path of reading: its body is written once for all who ask, and it
-//! is answered without waiting. A beat is the hot path of writing.
+//! The instance list is the hot read path: its body is serialized once for all clients and returned
+//! without waiting. The heartbeat is the hot write path.
 
 mod clients;
 mod instances;
@@ -40,7 +39,7 @@ use crate::operations::waited::IsWaited;
 use crate::parameters::naming::METADATA_OVER_HTTP;
 use crate::text::pairs::Pairs;
 
-/// A request about services.
+/// A service discovery request.
 pub(crate) struct NamingRequest {
     app: App,
     asked: NamingRoute,
@@ -49,7 +48,7 @@ pub(crate) struct NamingRequest {
     whole: Whole,
 }
 
-/// A code of naming, as the envelope writes it.
+/// Converts a naming error code to an envelope code.
 fn code(code: NamingCode) -> Code {
     let (number, text) = code.row();
     Code(number, text)
@@ -71,7 +70,8 @@ impl NamingRequest {
         Self { app, asked, client, head, whole: Whole::default() }
     }
 
-    /// A list or a beat, when nothing has to be waited for.
+    /// Handles an instance list or a heartbeat synchronously. Returns `None` if the request has to
+    /// wait.
     pub(crate) fn answer_now(&self, has_body: bool) -> Option<Response> {
         let operation = self.asked.operation;
         let answer: fn(&Self) -> _ =
@@ -84,7 +84,7 @@ impl NamingRequest {
         Some(self.refused().unwrap_or_else(answered))
     }
 
-    /// Answers.
+    /// Reads the body and handles the request.
     pub(crate) async fn answer<B>(mut self, body: B) -> Response
     where
         B: Body<Data = Bytes> + Unpin,
@@ -107,7 +107,8 @@ impl NamingRequest {
         response
     }
 
-    /// What is refused before a parameter is read.
+    /// Returns an error that applies before any parameter is read: a server status override, or a
+    /// non-local operator request.
     fn refused(&self) -> Option<Response> {
         if let Some(refused) = operators::held_off(self) {
             return Some(refused);
@@ -121,7 +122,8 @@ impl NamingRequest {
         None
     }
 
-    /// Looks at all services off the request threads, where it would keep others waiting.
+    /// Runs a scan over all services on a blocking thread, so that it does not delay other
+    /// requests.
     async fn walk<T: Send + 'static>(
         self: &Arc<Self>,
         look: fn(&Self, &IsWaited) -> Result<T, Trouble>,
@@ -179,21 +181,21 @@ impl NamingRequest {
         }
     }
 
-    /// What v1 says of a path or a method that it does not know.
+    /// Returns the v1 response for an unknown path or method.
     fn no_such_api(&self) -> Response {
         let path = self.head.uri.path();
         let message = format!("no such api:{}:{path}", self.head.method);
         error_page(StatusCode::NOT_IMPLEMENTED, &message, path)
     }
 
-    /// The parameters, past the check in front of all operations.
+    /// Returns the parameters after running the parameter check.
     fn parameters(&self) -> Result<Parameters<'_>, Trouble> {
         let query = self.head.uri.query().unwrap_or_default();
         let form = body::form(&self.head.headers, &self.whole.bytes);
         Parameters::checked(self, Pairs::parse(query, form).map_err(malformed)?)
     }
 
-    /// The service that is asked about, if the caller may do this to it.
+    /// Returns the key of the requested service, authorized for action `A`.
     fn allowed<A: Doing>(
         &self,
         parameters: &Parameters<'_>,
@@ -201,7 +203,7 @@ impl NamingRequest {
         Ok(self.client.caller.may(parameters.key()?)?)
     }
 
-    /// Characters that an instance's metadata may have.
+    /// Returns the maximum length of instance metadata, in characters.
     fn longest_metadata(&self) -> usize {
         self.app.limits.metadata.unwrap_or(METADATA_OVER_HTTP)
     }
@@ -210,7 +212,7 @@ impl NamingRequest {
         matches!(self.asked.dialect, Dialect::V1)
     }
 
-    /// A refusal or failure: v1 has its text alone.
+    /// Renders an error. v1 returns only the message, as plain text.
     fn write(&self, trouble: Trouble) -> Response {
         match trouble {
             Trouble::Known(status, _, text) if self.is_v1() => respond(status, &TEXT, text),
@@ -224,18 +226,18 @@ impl NamingRequest {
         }
     }
 
-    /// `ok`
+    /// Returns the `ok` response.
     fn done(&self) -> Response {
         if self.is_v1() { respond(StatusCode::OK, &TEXT, "ok") } else { success("ok") }
     }
 
-    /// A value: bare in v1, else in the envelope.
+    /// Returns a value, without an envelope in v1.
     fn value(&self, data: impl Serialize) -> Response {
         if self.is_v1() { bare(data) } else { success(data) }
     }
 }
 
-/// A value alone.
+/// Returns a value as JSON without an envelope.
 fn bare(data: impl Serialize) -> Response {
     json(StatusCode::OK, &PLAIN_JSON, &data)
 }

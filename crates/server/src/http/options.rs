@@ -1,6 +1,5 @@
-//! What a publish may be asked in all generations: by headers for whom it is and what must be there
-//! before; and, which the reference does not know, to wait for the listeners or to only tell what it
-//! would do.
+//! Request options shared by all API versions: Nacos's gray release and compare-and-swap headers,
+//! and Quorate's extensions for read consistency, dry runs and waiting for listeners.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -22,14 +21,15 @@ static LISTENERS: HeaderName = HeaderName::from_static("quorate-listeners");
 static REACHED: HeaderName = HeaderName::from_static("quorate-listeners-reached");
 static SILENT: HeaderName = HeaderName::from_static("quorate-nodes-silent");
 
-/// How long a publish waits unless told otherwise, and at most.
+/// Default and maximum time that a publish waits for listeners, in milliseconds.
 pub(crate) const WAIT_MS: (u64, u64) = (5000, 60_000);
 
-/// Why other writes refuse `dry-run=true`: who asks for it does not want them done.
+/// Error for `dry-run=true` on other writes. Ignoring the option would make a change that the
+/// caller did not want.
 pub(crate) const NO_DRY_RUN: &str =
     "dry-run is supported only for publishing a single config; nothing was changed";
 
-/// How new what a request reads must be: `consistency`, `min-revision`.
+/// Parses the read consistency options `consistency` and `min-revision`.
 pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
     let linearizable = match pairs.first("consistency")?.as_deref() {
         None | Some("local") => false,
@@ -58,13 +58,13 @@ pub(crate) fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, InvalidOption> {
     })
 }
 
-/// Whether a request asks that nothing is done: whatever `dry-run` says but `false`.
+/// Returns whether `dry-run` is present with any value other than `false`.
 pub(crate) fn is_dry_run(pairs: &Pairs<'_>) -> Result<bool, Malformed> {
     let said = pairs.first("dry-run")?;
     Ok(said.is_some_and(|said| said.trim() != "false"))
 }
 
-/// The options of one publish.
+/// The options of a publish request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Options {
     /// `wait-for-listeners=all|N%`, `wait-timeout-ms`
@@ -73,7 +73,7 @@ pub(crate) struct Options {
     pub(crate) is_dry_run: bool,
 }
 
-/// Why options cannot be read.
+/// An error in parsing an option.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum InvalidOption {
     Malformed(Malformed),
@@ -119,8 +119,10 @@ impl Options {
     }
 }
 
-/// For whom a publish is, everybody unless something is said, and the md5 that must be there before.
-/// A header that is no text is read as far as it goes: it was sent, and something was meant by it.
+/// Returns the gray release rule of a publish, if any, and its expected MD5.
+///
+/// A header that is not valid UTF-8 is decoded lossily instead of ignored, because the client meant
+/// to restrict the publish.
 pub(crate) fn conditions(
     headers: &HeaderMap,
     tag: Option<&str>,
@@ -132,7 +134,7 @@ pub(crate) fn conditions(
     (config::rule(text(&BETA_IPS).as_deref(), tag), expected)
 }
 
-/// Tells in an answer's headers how many listeners there were, and how many of them have heard.
+/// Adds response headers with the number of listeners and how many of them received the change.
 pub(crate) fn tell(headers: &mut HeaderMap, reached: Option<Reached>) {
     if let Some(Reached { total, reached, silent_nodes }) = reached {
         headers.insert(&LISTENERS, HeaderValue::from(total));
@@ -143,11 +145,11 @@ pub(crate) fn tell(headers: &mut HeaderMap, reached: Option<Reached>) {
     }
 }
 
-/// The type of a publish and its descriptive fields. Their tags are called one thing in v1 and another in the
-/// others.
+/// Reads the content type and metadata of a publish. `tags` is the name of the tags parameter,
+/// which differs between v1 and later versions.
 ///
 /// # Errors
-/// A parameter cannot be decoded.
+/// Fails if a parameter cannot be decoded.
 pub(crate) fn describe(
     pairs: &Pairs<'_>,
     tags: &str,

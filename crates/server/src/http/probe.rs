@@ -1,4 +1,4 @@
-//! Probes and metrics: what operators' machines ask.
+//! Health probes, server state and metrics.
 
 use hyper::StatusCode;
 use hyper::header::HeaderName;
@@ -14,24 +14,25 @@ use crate::access::{Action, Area, Caller, Stance};
 use crate::app::App;
 use crate::text::pairs::Pairs;
 
-/// How a probe is answered: each generation has a form of its own.
+/// The response format of a health probe, which differs between API versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProbeForm {
-    /// A text, and 500 when it is not so.
+    /// Plain text, with status 500 on failure.
     Text,
-    /// The second envelope, always with 200.
+    /// The v2 envelope, always with status 200.
     Result,
-    /// The second envelope, and 500 when it is not so.
+    /// The v2 envelope, with status 500 on failure.
     Console,
-    /// As Spring's own probe.
+    /// The format of Spring Boot Actuator.
     Spring,
 }
 
-/// Each thing that an operator must act on, beside the answers of readiness.
+/// Readiness responses have one such header for each active alarm.
 static PROBLEM: HeaderName = HeaderName::from_static("quorate-problem");
 
-/// Serves, knows how callers are judged, and is close to the leader. What an operator must act on is told, too: in a
-/// header, and where the node is not ready also in the body.
+/// Handles a readiness probe. A node is ready when it is serving, knows the access control mode,
+/// and has nearly caught up with the leader. Alarms are reported in headers, and also in the body
+/// if the node is not ready.
 pub(crate) fn readiness(app: &App, form: ProbeForm) -> Response {
     ready_or_not(app.is_ready(), &app.node.problems(), form)
 }
@@ -62,7 +63,7 @@ fn not_ready(problems: &[Problem], form: ProbeForm) -> Response {
     json(status, &PLAIN_JSON, &body)
 }
 
-/// The second envelope with one field more.
+/// The v2 envelope with an additional `problems` field.
 #[derive(Serialize)]
 struct NotReady {
     code: u32,
@@ -72,14 +73,15 @@ struct NotReady {
     problems: Vec<String>,
 }
 
-/// To whoever wants to read or write here while an operator has to decide whose data stay.
+/// Returns the response to reads and writes while a cluster ID conflict awaits an operator's
+/// decision.
 pub(crate) fn undecided() -> Response {
     let text = "this node is not serving requests until an operator resolves a cluster ID conflict; see \
          `quorate cluster status`";
     busy(text)
 }
 
-/// Runs.
+/// Handles a liveness probe, which always succeeds.
 pub(crate) fn liveness(form: ProbeForm) -> Response {
     match form {
         ProbeForm::Text => respond(StatusCode::OK, &TEXT, "OK"),
@@ -88,10 +90,10 @@ pub(crate) fn liveness(form: ProbeForm) -> Response {
     }
 }
 
-/// The languages that the console knows.
+/// The languages that the Nacos console supports.
 const LANGUAGES: [&str; 2] = ["zh-CN", "en-US"];
 
-/// What operators tell the users of the console: nothing.
+/// Returns the console announcement, which is always empty.
 pub(crate) fn announcement(query: &str, is_old: bool) -> Response {
     let pairs = Pairs::parse(query, crate::text::pairs::Form::None);
     let language = pairs.as_ref().ok().and_then(|pairs| pairs.first("language").ok().flatten());
@@ -108,8 +110,9 @@ pub(crate) fn announcement(query: &str, is_old: bool) -> Response {
     }
 }
 
-/// The state of the server as its console and tools read it: texts. Where rights count, whoever has not that of
-/// `cluster/state` is told what a login needs.
+/// Returns the server state as strings, for the Nacos console and tools. When access control is
+/// enforced, a caller without read permission on `cluster/state` gets only the fields needed to log
+/// in.
 pub(crate) fn state(app: &App, caller: &Caller, is_enveloped: bool) -> Response {
     let needs_login = caller.is_judged();
     let mode = if app.node.members().len() > 1 { "cluster" } else { "standalone" };
@@ -138,7 +141,7 @@ pub(crate) fn state(app: &App, caller: &Caller, is_enveloped: bool) -> Response 
     if is_enveloped { success(state) } else { bare(state) }
 }
 
-/// Everything that is measured, as text.
+/// Returns all metrics in the OpenMetrics text format.
 pub(crate) fn metrics(app: &App, path: &str) -> Response {
     let polls = app.node.polls();
     app.metrics.auth.set(u64::from(app.access.stance() == Stance::Enforcing));

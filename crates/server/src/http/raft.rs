@@ -1,5 +1,5 @@
-//! The source article's `/v1/ns/raft` routes, read only: state, leader, peer, datum. Timers
-//! are gone with the article's protocol and always 0.
+//! The read-only `/v1/ns/raft` routes of Nacos 1.x: state, leader, peer and datum. The timer fields
+//! belong to the Raft implementation of 1.x and are always 0.
 
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use hyper::{StatusCode, Uri};
@@ -17,16 +17,16 @@ use crate::text::pairs::{Form, Pairs};
 
 static FORM: HeaderValue = HeaderValue::from_static("application/json; charset=UTF-8");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
-/// The header's name is the reference's; the body is not compressed there either.
+/// Nacos sends this misnamed header and does not compress the body either.
 static CONTENT_ENCODE: HeaderName = HeaderName::from_static("content-encode");
 static GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
-/// Most keys of one request, as the article's nodes ask.
+/// Maximum number of keys per request, which is the batch size of Nacos 1.x nodes.
 const MAX_KEYS: usize = 50;
-/// Most bytes of contents in one answer.
+/// Maximum total size of config content in one response.
 const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 
-/// A member as the article's nodes describe themselves.
+/// A member in the format of Nacos 1.x.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Peer {
@@ -38,7 +38,7 @@ struct Peer {
     state: &'static str,
 }
 
-/// The article's state and, beside it, what this server's operators and tests need.
+/// The Raft state of Nacos 1.x, plus fields for Quorate's operators and tests.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct RaftStateBody {
@@ -71,7 +71,8 @@ pub(super) fn address(status: &Status, id: Option<u64>) -> Option<String> {
     status.members.iter().find(|it| Some(it.id) == id).map(|it| it.member.peer.clone())
 }
 
-/// Every member: this node by what it knows of itself, the others by what can be concluded.
+/// Describes every member. This node's entry is exact; the other entries are inferred from its
+/// state.
 fn peers(status: &Status) -> Vec<Peer> {
     let peer = |id, ip: &str| Peer {
         ip: ip.to_owned(),
@@ -130,7 +131,7 @@ pub(crate) fn state(app: &App) -> Response {
     response
 }
 
-/// `GET /peer`: this node.
+/// `GET /peer`: describes this node.
 pub(crate) fn peer(app: &App) -> Response {
     let status = app.node.status();
     answer(&peers(&status).into_iter().find(|peer| peer.ip == status.me.peer))
@@ -138,7 +139,7 @@ pub(crate) fn peer(app: &App) -> Response {
 
 #[derive(Serialize)]
 struct Leader {
-    /// JSON as text.
+    /// A JSON document encoded as a string.
     leader: String,
 }
 
@@ -153,7 +154,7 @@ pub(crate) fn leader(app: &App) -> Response {
     answer(&Leader { leader: leader_text(&app.node.status()) })
 }
 
-/// A datum; its `timestamp` is the version, from 1.
+/// A config in the datum format. `timestamp` is its version, starting at 1.
 #[derive(Debug, Serialize)]
 struct Datum {
     key: String,
@@ -161,8 +162,8 @@ struct Datum {
     timestamp: u64,
 }
 
-/// `GET /datum?keys=dataId+group+namespace,…`: the datums in the order asked for, null for those
-/// that are not there.
+/// `GET /datum?keys=dataId+group+namespace,…`: returns the configs in request order, with null for
+/// missing ones.
 pub(crate) async fn datum(app: App, caller: Caller, asked: Uri) -> Response {
     let path = asked.path();
     let keys = match keys(asked.query().unwrap_or_default(), path) {
@@ -209,7 +210,8 @@ fn keys(query: &str, path: &str) -> Result<Vec<Option<GroupKey>>, Refused> {
     Ok(keys)
 }
 
-/// A space stands for a `+` that was not encoded in the query, for no key has spaces.
+/// Parses a group key. Keys contain no spaces, so a space is a `+` that was not encoded in the
+/// query.
 fn group_key(text: &str) -> Option<GroupKey> {
     text.replace(' ', "+").parse().ok()
 }

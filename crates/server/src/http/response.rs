@@ -1,8 +1,7 @@
-//! Answers as they are put together: bodies, the headers that many answers share, and the error
-//! forms of the reference.
+//! Response builders: bodies, common headers and Nacos's error formats.
 //!
-//! Known differences: the reason phrase of the status line is the standard one instead of none,
-//! header names are in lower case, and a body always has its `Content-Length`.
+//! Known differences from Nacos: the status line has the standard reason phrase instead of none,
+//! header names are lowercase, and a body always has a `Content-Length`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -26,23 +25,23 @@ use crate::parameters::allowed;
 use crate::text::date::iso8601;
 use crate::text::pairs::{MAX_PAIRS, Malformed};
 
-/// What every handler ends with.
+/// The response type of all handlers.
 pub(crate) type Response = hyper::Response<Full<Bytes>>;
 
-/// An answer that ends a request early. Boxed: it is the rare way out.
+/// A response that ends a request early. It is boxed because errors are rare.
 pub(crate) type Refused = Box<Response>;
 
-/// The preset of `/v1/cs/*`.
+/// The default content type of `/v1/cs/*`.
 pub(crate) static JSON: HeaderValue = HeaderValue::from_static("application/json;charset=UTF-8");
-/// Of JSON elsewhere.
+/// The content type of JSON on all other routes.
 pub(crate) static PLAIN_JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// Of texts, contents among them.
+/// The content type of plain text, including config content.
 pub(crate) static TEXT: HeaderValue = HeaderValue::from_static("text/plain;charset=UTF-8");
 
 static REVISION: HeaderName = HeaderName::from_static("quorate-revision");
-/// What may stand where a letter was refused.
+/// Lists the allowed characters when a parameter contains an illegal one.
 static ALLOWED: HeaderName = HeaderName::from_static("quorate-allowed");
-/// Why something was not done, where the answer has no place for it.
+/// Gives the reason for a failure when the body has no field for it.
 static REASON: HeaderName = HeaderName::from_static("quorate-reason");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static LONG_AGO: HeaderValue = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
@@ -52,7 +51,7 @@ static NO_STORE: HeaderValue = HeaderValue::from_static("no-cache,no-store");
 static CLOSE: HeaderValue = HeaderValue::from_static("close");
 static SOON: HeaderValue = HeaderValue::from_static("1");
 
-/// An answer of this status, type and body.
+/// Builds a response with the common headers.
 pub(crate) fn respond(
     status: StatusCode,
     content_type: &HeaderValue,
@@ -67,22 +66,22 @@ pub(crate) fn respond(
     response
 }
 
-/// Contents and names are what users choose: no browser takes them for a page.
+/// Disables MIME sniffing, so that browsers never render user-controlled content or names as HTML.
 pub(crate) fn never_guess(headers: &mut HeaderMap) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }
 
-/// Of an answer that has its share.
+/// Marks a response that holds a reservation in the memory budget.
 #[derive(Clone, Copy)]
 pub(super) struct HasShare;
 
-/// Lets an answer keep its share of what may be in memory until it is sent.
+/// Attaches a memory reservation to a response, to be released when the body has been sent.
 pub(crate) fn hold(mut response: Response, share: Share) -> Response {
     response.extensions_mut().insert(HasShare);
     response.map(|body| Full::new(share.kept_by(bytes_of(body))))
 }
 
-/// A body that nothing has been sent of.
+/// Returns the bytes of a body that has not been polled yet.
 pub(super) fn bytes_of(mut body: Full<Bytes>) -> Bytes {
     let mut context = Context::from_waker(Waker::noop());
     let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut context) else {
@@ -91,27 +90,28 @@ pub(super) fn bytes_of(mut body: Full<Bytes>) -> Bytes {
     frame.into_data().unwrap_or_default()
 }
 
-/// The reference's container closes the connection after these.
+/// Adds `Connection: close` for the statuses after which Nacos's servlet container closes the
+/// connection.
 fn close_as_the_reference(response: &mut Response) {
     if matches!(response.status().as_u16(), 400 | 408 | 411 | 413 | 414 | 500 | 501 | 503) {
         response.headers_mut().insert(CONNECTION, CLOSE.clone());
     }
 }
 
-/// `Pragma`, `Expires` and `Cache-Control`, in the reference's order.
+/// Adds `Pragma`, `Expires` and `Cache-Control`, in Nacos's order.
 pub(crate) fn forbid_caching(headers: &mut HeaderMap) {
     headers.insert(PRAGMA, NO_CACHE.clone());
     headers.insert(EXPIRES, LONG_AGO.clone());
     headers.insert(CACHE_CONTROL, NO_STORE.clone());
 }
 
-/// Keeps proxies from giving an old answer to the next who asks, where nothing else is said.
+/// Forbids caching by proxies, unless the response already has a `Cache-Control` header.
 pub(crate) fn never_store(headers: &mut HeaderMap) {
     headers.entry(CACHE_CONTROL).or_insert_with(|| NEVER_STORE.clone());
 }
 
 impl From<Denied> for Refused {
-    /// Nothing yet: the door writes it, which knows the path.
+    /// Returns a placeholder. The auth middleware, which knows the path, renders the error page.
     fn from(denied: Denied) -> Self {
         let mut response = respond(StatusCode::FORBIDDEN, &TEXT, "");
         response.extensions_mut().insert(denied);
@@ -119,17 +119,18 @@ impl From<Denied> for Refused {
     }
 }
 
-/// Names the revision that an answer was given at.
+/// Adds the `quorate-revision` header with the revision that the response reflects.
 pub(crate) fn stamp(headers: &mut HeaderMap, revision: Revision) {
     headers.insert(&REVISION, HeaderValue::from(revision.0));
 }
 
-/// A header value made of a text; empty when a header cannot carry it.
+/// Converts a string to a header value. Returns an empty value if the string is not valid in a
+/// header.
 pub(crate) fn value(text: impl Into<Bytes>) -> HeaderValue {
     HeaderValue::from_maybe_shared(text.into()).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
-/// JSON in the form of `/v1/cs/*` or elsewhere.
+/// Builds a JSON response with the given content type.
 pub(crate) fn json(
     status: StatusCode,
     content_type: &HeaderValue,
@@ -141,17 +142,17 @@ pub(crate) fn json(
     }
 }
 
-/// The v1 error text: `caused: …;`.
+/// Builds an error in the v1 format, `caused: …;`.
 pub(crate) fn caused(status: StatusCode, message: &str) -> Response {
     respond(status, &TEXT, format!("caused: {message};"))
 }
 
-/// A refused parameter of v1.
+/// Returns the v1 error for an invalid parameter.
 pub(crate) fn invalid(message: &str) -> Refused {
     Box::new(caused(StatusCode::BAD_REQUEST, message))
 }
 
-/// Parameters that cannot be read.
+/// Returns the v1 error for parameters that cannot be parsed.
 pub(crate) fn malformed(why: Malformed) -> Refused {
     match why {
         Malformed::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
@@ -160,7 +161,7 @@ pub(crate) fn malformed(why: Malformed) -> Refused {
     }
 }
 
-/// What the parameter check in front of the controllers answers.
+/// Returns an error in the format of Nacos's parameter check, which runs before the controllers.
 pub(crate) fn check_failed(message: &str) -> Refused {
     let mut response = respond(StatusCode::BAD_REQUEST, &JSON, format!("{message}\r\n"));
     forbid_caching(response.headers_mut());
@@ -168,14 +169,14 @@ pub(crate) fn check_failed(message: &str) -> Refused {
     Box::new(response)
 }
 
-/// Says in the headers what may stand where a refusal has found something else.
+/// Adds the `quorate-allowed` header if the error is about an illegal character.
 pub(super) fn tell_allowed(headers: &mut HeaderMap, refusal: &str) {
     if let Some(allowed) = allowed(refusal) {
         headers.insert(&ALLOWED, HeaderValue::from_static(allowed));
     }
 }
 
-/// Says in the headers why the answer is `false`.
+/// Adds the `quorate-reason` header, which explains a `false` response.
 pub(super) fn tell_reason(headers: &mut HeaderMap, reason: &str) {
     headers.insert(&REASON, value(reason.to_owned()));
     tell_allowed(headers, reason);
@@ -190,11 +191,11 @@ struct ErrorPage<'a> {
     path: &'a str,
 }
 
-/// Of an answer that is one.
+/// Marks a response as an error page.
 #[derive(Clone, Copy)]
 pub(super) struct ErrorPageMark;
 
-/// The container's error page.
+/// Builds the JSON error page of Nacos's servlet container.
 pub(crate) fn error_page(status: StatusCode, message: &str, path: &str) -> Response {
     let page = ErrorPage {
         timestamp: iso8601(clock::unix_ms()),
@@ -209,14 +210,14 @@ pub(crate) fn error_page(status: StatusCode, message: &str, path: &str) -> Respo
     response
 }
 
-/// A required parameter that was not sent.
+/// Returns the error page for a missing required parameter.
 pub(crate) fn missing(parameter: &str, path: &str) -> Refused {
     let message = format!("Required parameter '{parameter}' is not present.");
     Box::new(error_page(StatusCode::BAD_REQUEST, &message, path))
 }
 
-/// A failure of an operation as v1 renders it: a text, or `false` for what is found out after
-/// the parameters were accepted.
+/// Renders a failed operation for v1: as a message, or as `false` for failures detected after the
+/// parameters were accepted.
 pub(crate) fn failed(failure: &Failure) -> Response {
     let status = failure.status();
     match failure.text() {
@@ -225,15 +226,15 @@ pub(crate) fn failed(failure: &Failure) -> Response {
     }
 }
 
-/// Until a node knows what it answers.
+/// Error for requests that arrive before the node has the state to serve them.
 pub(super) const STARTS: &str = "the node is starting, try again later";
 
-/// An answer to come back for.
+/// Returns a 503 error, which clients should retry.
 pub(super) fn busy(text: &str) -> Response {
     caused(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
-/// Tells the client to come back in a second, as every answer with 503 does.
+/// Adds `Retry-After: 1`, which every 503 response has.
 pub(crate) fn retry_soon(response: &mut Response) {
     response.headers_mut().insert(RETRY_AFTER, SOON.clone());
 }
@@ -244,7 +245,7 @@ pub(crate) mod tests {
     use crate::budget::Budget;
     use http_body_util::BodyExt;
 
-    /// Status, headers in order, body.
+    /// Returns the status, the headers in order, and the body.
     pub(crate) fn seen(response: Response) -> (u16, Vec<(String, String)>, String) {
         let status = response.status().as_u16();
         let headers = response

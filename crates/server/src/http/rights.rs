@@ -1,5 +1,4 @@
-//! `/quorate/v1/access`: who may do what, as `quorate user`, `role`, `token`, `issuer` and `auth` ask and say it.
-//! JSON in and out.
+//! `/quorate/v1/access`: the JSON API behind `quorate user`, `role`, `token`, `issuer` and `auth`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +28,7 @@ use crate::operations::import::{self, Import};
 use crate::operations::{issuers, judging, mistyped};
 use crate::text::date::iso8601;
 
-/// What is asked.
+/// The access control routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RightsRoute {
     /// `GET /quorate/v1/access`
@@ -40,11 +39,11 @@ pub(crate) enum RightsRoute {
     Change,
 }
 
-/// How long other nodes may take to say whom they refused.
+/// Timeout for other nodes to report their denials and credential usage.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Of them so many are named.
+/// Maximum number of denials listed in an error message.
 const SHOWN: usize = 20;
-/// Asks the list to say when each token was used.
+/// The query that adds each token's last use to the list.
 const WITH_USES: &str = "uses=true";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
@@ -54,13 +53,13 @@ const NO_SECRET: &str = "cannot enforce access control without a cluster secret,
 enum AccessChange {
     Mode {
         mode: Mode,
-        /// Although somebody will be refused.
+        /// Enforce even if some clients would be denied.
         #[serde(default)]
         anyway: bool,
     },
     AddUser {
         name: String,
-        /// None: an API token is made, which is its password.
+        /// If `None`, an API token is generated and serves as the password.
         password: Option<String>,
         #[serde(default)]
         is_admin: bool,
@@ -110,14 +109,14 @@ enum AccessChange {
         url: String,
         #[serde(default)]
         audience: String,
-        /// Names and patterns.
+        /// Pairs of claim name and pattern.
         claims: Vec<(String, String)>,
         roles: BTreeSet<String>,
         #[serde(default)]
         is_for_login: bool,
         #[serde(default)]
         scopes: BTreeSet<String>,
-        /// Names and values.
+        /// Pairs of parameter name and value.
         #[serde(default)]
         auth_params: Vec<(String, String)>,
     },
@@ -127,7 +126,7 @@ enum AccessChange {
     Import(Import),
 }
 
-/// Answers one request.
+/// Handles an access control request.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -168,7 +167,7 @@ where
     }
 }
 
-/// When credentials were used last, at all nodes that answer.
+/// Returns the last use of each credential across all reachable nodes.
 async fn uses(app: &App) -> BTreeMap<String, u64> {
     let until = Some(Instant::now() + PATIENCE);
     let answers: Vec<BTreeMap<String, u64>> = ask_all(&app.node, Question::Uses, until).await;
@@ -234,7 +233,8 @@ async fn list(app: &App, with_uses: bool) -> Value {
         "issuers": issuers})
 }
 
-/// Who was refused, or would have been, at all nodes that answer: the latest first; and how many did not.
+/// Returns the actual and observed denials of all reachable nodes, newest first, and the number of
+/// unreachable nodes.
 async fn refusals(app: &App) -> (Vec<RefusalSummary>, usize) {
     let until = Some(Instant::now() + PATIENCE);
     let (answers, silent) = ask_and_count(&app.node, Question::Refusals, until).await;
@@ -247,7 +247,7 @@ async fn refusals(app: &App) -> (Vec<RefusalSummary>, usize) {
 async fn change(app: &App, actor: &Actor, wanted: AccessChange) -> Result<Value, EditError> {
     let edit = app.edit(actor);
     let (mut secret, mut warnings) = (None, Vec::new());
-    // What is to be taken away may have been misspelt.
+    // False if the item to remove did not exist, which may indicate a typo.
     let mut is_done = true;
     match wanted {
         AccessChange::Mode { mode, anyway } => {
@@ -337,7 +337,7 @@ fn unique(
     if map.len() == count { Ok(map) } else { Err(EditError::Refused(message.to_owned())) }
 }
 
-/// Grants what is understood, and gives what looks mistyped in it.
+/// Validates and grants a permission. Returns warnings about likely typos in it.
 async fn grant(
     edit: Edit<'_>,
     role: &str,
@@ -355,7 +355,7 @@ async fn grant(
     Ok(mistyped::granted(edit.node, role, permission))
 }
 
-/// Rights are switched on when nobody would be cut off by it.
+/// Fails if enforcing access control now could lock out administrators or clients.
 async fn check_refusals(app: &App) -> Result<(), EditError> {
     if !access::has_admin(&app.node) {
         let text =

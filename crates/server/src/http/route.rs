@@ -1,5 +1,5 @@
-//! Who answers a request: a row of the [`table`](super::table) names one of these, and
-//! [`dispatch`](super::dispatch) calls its handler.
+//! Handler identifiers. Each row of the [`table`](super::table) names one, and
+//! [`dispatch`](super::dispatch) calls the handler.
 
 use super::audit::AuditRoute;
 use super::changes::ChangesRoute;
@@ -15,7 +15,7 @@ use super::rights::RightsRoute;
 use super::users::UsersRoute;
 use super::views::ViewRoute;
 
-/// What a request asks for.
+/// The handler of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
     /// `GET /nacos/v1/cs/configs`
@@ -26,45 +26,46 @@ pub(crate) enum Route {
     Remove,
     /// `POST /nacos/v1/cs/configs/listener`
     Listen,
-    /// What an administrator asks of configurations and namespaces.
+    /// Config and namespace administration.
     Manage(ConfigRoute),
     /// `GET /nacos/v3/client/cs/config`
     GetV3,
-    /// What is asked of services.
+    /// Service discovery.
     Naming(NamingRoute),
-    /// Several configurations at once.
+    /// Atomic changes to several configs.
     Changes(ChangesRoute),
     /// Locks with an owner.
     Locks(LockRoute),
-    /// `GET /nacos/prometheus` and below it
+    /// `GET /nacos/prometheus` and its subpaths
     Targets,
-    /// `GET /nacos/v1/console/health/readiness` and its sisters
+    /// `GET /nacos/v1/console/health/readiness` and its aliases
     Readiness(ProbeForm),
-    /// `GET /nacos/v1/console/health/liveness` and its sisters
+    /// `GET /nacos/v1/console/health/liveness` and its aliases
     Liveness(ProbeForm),
-    /// `GET /nacos/v1/console/server/state` and its sisters; whether it comes in an envelope.
+    /// `GET /nacos/v1/console/server/state` and its aliases. The flag says whether the response has
+    /// an envelope.
     ServerState(bool),
-    /// `GET /nacos/`, where the reference had its console: what scripts take for a sign of life.
+    /// `GET /nacos/`, where Nacos had its console. Scripts use it as a liveness check.
     Welcome,
-    /// `GET /console/` and below it
+    /// `GET /console/` and its subpaths
     Console,
-    /// `GET /v3/console/server/announcement` and `/guide`: what its users are told.
+    /// `GET /v3/console/server/announcement` and `/guide`: messages for console users.
     Announcement { is_old: bool },
-    /// `POST /nacos/v1/auth/login` and its sisters
+    /// `POST /nacos/v1/auth/login` and its aliases
     Login,
-    /// Logging in at an issuer.
+    /// OIDC login.
     Browser(BrowserRoute),
-    /// Users, roles and permissions in the reference's forms.
+    /// Nacos's user, role and permission routes.
     Users(UsersRoute),
-    /// Who may do what.
+    /// Quorate's access control routes.
     Rights(RightsRoute),
-    /// Who did what.
+    /// The audit log.
     Audit(AuditRoute),
-    /// What pages and scripts look at.
+    /// Quorate's JSON routes for the console and scripts.
     View(ViewRoute),
     /// `GET /quorate/v1/events`
     Events,
-    /// The list of members.
+    /// Nacos's cluster member routes.
     Members(MembersRoute),
     /// `GET …/v1/ns/raft/state`
     RaftState,
@@ -76,16 +77,16 @@ pub(crate) enum Route {
     RaftDatum,
     /// `GET /metrics`
     Metrics,
-    /// What an operator asks of the cluster.
+    /// Cluster administration.
     Cluster(ClusterRoute),
-    /// A known path with another method.
+    /// A known path with an unsupported method.
     WrongMethod,
-    /// Nothing is there.
+    /// An unknown path.
     Unknown,
 }
 
 impl Route {
-    /// Whether it reads or writes what clients keep here.
+    /// Returns whether the route reads or writes client data: configs, services or locks.
     pub(crate) const fn is_of_data(self) -> bool {
         match self {
             Self::Get
@@ -123,14 +124,14 @@ impl Route {
         }
     }
 
-    /// Whether its answers say that nobody may keep them, unless they say otherwise. What v1's clients ask of
-    /// single configurations says it itself, where the reference does.
+    /// Returns whether responses forbid caching by default. The v1 client routes for configs set
+    /// their own cache headers, as in Nacos.
     pub(crate) const fn is_never_stored(self) -> bool {
         !matches!(self, Self::Get | Self::Publish | Self::Remove | Self::Listen)
     }
 
-    /// Whether its answers are sent whatever room there is for large ones: their bytes are in memory anyway,
-    /// whoever asks, or operators need them most when there is no room.
+    /// Returns whether responses bypass the memory budget, either because their bytes are in memory
+    /// anyway or because operators need them most under memory pressure.
     pub(crate) const fn is_sent_anyway(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! What a request of an operator is about, for the audit log: told by the dialect that has read it.
+//! The resource of an administrative request, which the handler passes to the audit log.
 
 use hyper::http::request::Parts;
 use serde_json::Value;
@@ -8,8 +8,8 @@ use super::client::Client;
 use super::response::Response;
 use crate::text::pairs::Pairs;
 
-/// Parameters that say what a request is about. No other is noted: contents, passwords and tokens are
-/// parameters, too.
+/// The parameters that identify a request's resource. No others are recorded, because they may hold
+/// config content, passwords or tokens.
 const NAMES: [&str; 26] = [
     "namespaceId",
     "customNamespaceId",
@@ -43,12 +43,12 @@ const NAMES: [&str; 26] = [
 /// `user.password` from it.
 const SECRET_FIELDS: [&str; 4] = ["metadata", "username", "password", "accessToken"];
 
-/// It travels with the answer.
+/// A description of the resource, carried in the response's extensions.
 #[derive(Clone)]
 pub(super) struct AuditSubject(String);
 
 impl AuditSubject {
-    /// By the parameters; `None`: it is not noted.
+    /// Describes a request by its parameters. Returns `None` if the request is not audited.
     pub(super) fn of(client: &Client, head: &Parts, bytes: &[u8]) -> Option<Self> {
         if !client.is_noted {
             return None;
@@ -113,7 +113,8 @@ fn redact(value: &mut Value, is_secret: bool) -> bool {
     is_changed
 }
 
-/// In an answer whose status says that all is well, as old generations have it.
+/// Marks a response as failed for the audit log. Older API versions report some errors with HTTP
+/// 200.
 #[derive(Clone, Copy)]
 pub(super) struct NotDone;
 

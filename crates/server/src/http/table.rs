@@ -1,5 +1,6 @@
-//! The table of routes: the one place where a path stands. Routing, the `Allow` header, what a caller needs, the
-//! counting of answers, the settings that switch routes off and the list in docs/routes.md come from its rows.
+//! The route table, the only place that defines paths. Its rows determine routing, the `Allow`
+//! header, required permissions, request metrics, the settings that disable routes, and
+//! docs/routes.md.
 
 mod configs;
 mod naming;
@@ -26,12 +27,12 @@ fn rows() -> impl Iterator<Item = &'static Row> {
 /// The rows of one path.
 #[derive(Debug, Default)]
 struct PathRows {
-    /// One for each method.
+    /// The rows without a selector, one per method.
     plain: Vec<&'static Row>,
     with_selector: Vec<&'static Row>,
 }
 
-/// Paths without names in them.
+/// The rows whose paths have no placeholders, by path.
 static PATHS: LazyLock<HashMap<String, PathRows>> = LazyLock::new(|| {
     let mut paths: HashMap<String, PathRows> = HashMap::new();
     for row in rows().filter(|row| !row.path.contains('{')) {
@@ -45,11 +46,11 @@ static PATHS: LazyLock<HashMap<String, PathRows>> = LazyLock::new(|| {
     paths
 });
 
-/// The others, each of which has one method.
+/// The rows whose paths have placeholders. Each such path has one method.
 static NAMED: LazyLock<Vec<&Row>> =
     LazyLock::new(|| rows().filter(|row| row.path.contains('{')).collect());
 
-/// Finds the row of a request by its head. `HEAD` is `GET`.
+/// Finds the row for a method, path and query. `HEAD` is treated as `GET`.
 pub(super) fn find(method: &Method, path: &str, query: Option<&str>) -> &'static Row {
     let path = trimmed(path);
     let method = if *method == Method::HEAD { &Method::GET } else { method };
@@ -65,8 +66,11 @@ pub(super) fn find(method: &Method, path: &str, query: Option<&str>) -> &'static
     query.and_then(|query| rows.selected(method, query, Form::None)).unwrap_or(plain)
 }
 
-/// The row that the form in a body selects instead of the plain one. Its caller was let in by the plain one, so both
-/// need the same. A content, which may be large, comes in a form that is not looked at.
+/// Returns the row that the form in a body selects instead of the plain row.
+///
+/// The caller was authorized for the plain row, so both rows must need the same permission.
+/// URL-encoded `POST` forms are not parsed here, because they carry config content, which may be
+/// large.
 pub(super) fn find_by_form(head: &Parts, bytes: &[u8]) -> Option<&'static Row> {
     let form = body::form(&head.headers, bytes);
     let is_looked_at = match form {
@@ -78,7 +82,7 @@ pub(super) fn find_by_form(head: &Parts, bytes: &[u8]) -> Option<&'static Row> {
     rows.selected(&head.method, head.uri.query().unwrap_or_default(), form)
 }
 
-/// The methods of a path, for `Allow`.
+/// Returns the methods of a path, for the `Allow` header.
 pub(super) fn methods(path: &str) -> String {
     let path = trimmed(path);
     let rows =
@@ -86,7 +90,7 @@ pub(super) fn methods(path: &str) -> String {
     rows.iter().map(|row| row.method.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// One slash at the end does not count.
+/// Removes one trailing slash.
 fn trimmed(path: &str) -> &str {
     path.strip_suffix('/').unwrap_or(path)
 }
@@ -99,7 +103,8 @@ impl PathRows {
     }
 }
 
-/// Whether a query may hold a selector. Most requests are plain ones of clients, and this costs them one look.
+/// Returns whether a query may contain a selector. Most requests have none, and this check costs
+/// them a single scan.
 fn may_select(query: &str) -> bool {
     query.as_bytes().split(|byte| *byte == b'&').any(|part| {
         part.starts_with(b"search=")
@@ -107,7 +112,7 @@ fn may_select(query: &str) -> bool {
     })
 }
 
-/// Those with a name in their path, and what is below a path nobody knows.
+/// Finds a row whose path has placeholders, or else the row for unknown paths.
 fn with_names(method: &Method, path: &str) -> &'static Row {
     match named(path) {
         Some(row) if row.method == *method => row,
@@ -125,7 +130,8 @@ fn named(path: &str) -> Option<&'static Row> {
     })
 }
 
-/// Whether a path is one of a pattern: `{name}` is one part of it, and `{*name}` all that is left.
+/// Returns whether a path matches a pattern. `{name}` matches one segment, and `{*name}` the rest
+/// of the path.
 fn fits(pattern: &str, path: &str) -> bool {
     let Some((part, more)) = pattern.split_once('/') else {
         return if pattern.starts_with("{*") { !path.is_empty() } else { is_part(pattern, path) };

@@ -1,4 +1,4 @@
-//! `/nacos/prometheus`: instances as Prometheus finds its targets over HTTP.
+//! `/nacos/prometheus`: lists instances for Prometheus HTTP service discovery.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::app::App;
 use crate::operations::naming::services;
 use crate::text::pairs::decode;
 
-/// Which instances are asked for: of a namespace, of a service in any group; `None`: of all.
+/// A filter of namespace and service name, in any group. `None` matches all.
 type TargetFilter<'a> = (Option<&'a str>, Option<&'a str>);
 
-/// Reads the path; `None` when it is another route's.
+/// Parses the filter from the path. Returns `None` if the path belongs to another route.
 pub(super) fn wanted(path: &str) -> Option<TargetFilter<'_>> {
     let rest = path.strip_prefix("/nacos/prometheus")?;
     if rest.is_empty() {
@@ -37,15 +37,15 @@ struct Group {
     labels: BTreeMap<String, String>,
 }
 
-/// A label's name: letters, digits and `_`, and no digit in front. Prometheus refuses the whole list for one
-/// that is otherwise, and goes on with what it knew.
+/// Converts a name to a valid label name: letters, digits and `_`, not starting with a digit. One
+/// invalid name makes Prometheus reject the whole list and keep its previous targets.
 fn label(name: &str) -> String {
     let plain = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
     let begins_well = name.starts_with(|first: char| !first.is_ascii_digit());
     (!begins_well).then_some('_').into_iter().chain(plain).collect()
 }
 
-/// One instance, and whose it is.
+/// Builds the target group of one instance, with labels that identify its service.
 fn group(service: &ServiceKey, instance: &Instance) -> Group {
     let metadata = instance.metadata.iter();
     let mut labels: BTreeMap<_, _> =
@@ -60,14 +60,15 @@ fn group(service: &ServiceKey, instance: &Instance) -> Group {
     Group { targets: [authority(&instance.ip, instance.port)], labels }
 }
 
-/// All instances, whatever their health: Prometheus itself finds out who answers.
+/// Lists instances regardless of health, because Prometheus checks its targets itself.
 pub(super) async fn answer(app: App, caller: Caller, path: String) -> Response {
     app.naming.settled(app.deadline()).await;
     if !app.naming.is_settled() {
-        // Prometheus keeps what it knew when it gets an error, and forgets what is missing in a list.
+        // Prometheus keeps its targets after an error, but drops those missing from an incomplete
+        // list.
         return busy(STARTS);
     }
-    // In a path `+` stands for itself.
+    // In a path, `+` is a literal plus sign.
     let decoded = |part: &str| match decode(part.replace('+', "%2B").as_bytes()) {
         Ok(text) => text.into_owned(),
         Err(_) => part.to_owned(),

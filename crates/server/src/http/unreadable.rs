@@ -1,5 +1,6 @@
-//! Words for requests that cannot be read at all: hyper refuses them by a status alone, before anybody here
-//! hears of them. Everything else passes through, small answers in one piece.
+//! Adds error messages to hyper's responses to unparsable requests. hyper rejects those with a bare
+//! status before any handler runs. All other output passes through, with small responses joined
+//! into one write.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -7,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// How such a refusal begins, and what is sent instead.
+/// The start of each bare rejection, and the response to send instead.
 const WORDS: [(&[u8], &[u8]); 3] = [
     (
         b"HTTP/1.1 400 ",
@@ -30,22 +31,22 @@ const WORDS: [(&[u8], &[u8]); 3] = [
     ),
 ];
 
-/// Largest answer that is written as one part.
+/// Maximum size of a response whose header and body are joined into one write.
 const SMALL_BYTES: usize = 1024;
 
-/// What stands for a refusal without a word.
+/// Returns the replacement if `written` is one of hyper's bare rejections.
 fn words_for(written: &[u8]) -> Option<&'static [u8]> {
     let (_, words) = WORDS.into_iter().find(|(begin, _)| written.starts_with(begin))?;
-    // Answers of this server say what they are, or have a body behind them.
+    // Quorate's own responses have a content type or a body.
     let has = |line: &[u8]| written.windows(line.len()).any(|part| part.eq_ignore_ascii_case(line));
     (has(b"\r\ncontent-length: 0\r\n") && !has(b"\r\ncontent-type:")).then_some(words)
 }
 
-/// A connection on which refusals have words.
+/// A stream that replaces hyper's bare rejections with responses that have a message.
 #[derive(Debug)]
 pub(super) struct Worded<S> {
     stream: S,
-    /// Of the words that are being sent.
+    /// The unsent part of the current replacement.
     left: &'static [u8],
 }
 
@@ -54,7 +55,7 @@ impl<S: AsyncWrite + Unpin> Worded<S> {
         Self { stream, left: &[] }
     }
 
-    /// Sends words in the place of so many bytes.
+    /// Sends the replacement, and reports `instead_of` bytes as written.
     fn say(&mut self, context: &mut Context<'_>, instead_of: usize) -> Poll<io::Result<usize>> {
         while !self.left.is_empty() {
             let sent = ready!(Pin::new(&mut self.stream).poll_write(context, self.left))?;
@@ -98,11 +99,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Worded<S> {
         written: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut filled = written.iter().filter(|part| !part.is_empty());
-        // A body has a part of its own.
+        // hyper passes the body as a separate slice.
         match (filled.next(), filled.next(), filled.next()) {
             (Some(head), None, _) => self.poll_write(context, head),
             (Some(head), Some(body), None) if head.len() + body.len() <= SMALL_BYTES => {
-                // Copied sooner than the kernel looks at two parts.
+                // Copying is faster than a vectored write of two slices.
                 let mut whole = [0; SMALL_BYTES];
                 let (into, rest) = whole.split_at_mut(head.len());
                 into.copy_from_slice(head);
@@ -151,7 +152,7 @@ mod tests {
         }
     }
 
-    /// Takes the first part of what is written.
+    /// A writer that accepts only the first slice of a vectored write.
     #[derive(Default)]
     struct OnePart(Vec<u8>);
 

@@ -1,4 +1,4 @@
-//! Users, roles and permissions in the reference's forms, of v1 and of v3.
+//! Nacos's v1 and v3 routes for users, roles and permissions.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::operations::access::{self, ADMIN_ROLE, AccessRecords, EditError, FIRS
 use crate::text::pairs::Pairs;
 use crate::text::pattern::covers;
 
-/// What can be asked.
+/// The user, role and permission operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UsersOperation {
     Create,
@@ -29,7 +29,7 @@ pub(crate) enum UsersOperation {
     SetPassword,
     List,
     Names,
-    /// Makes the first administrator.
+    /// Creates the first administrator.
     First,
     Bind,
     Unbind,
@@ -41,7 +41,7 @@ pub(crate) enum UsersOperation {
     HasPermission,
 }
 
-/// What is asked, and in which generation: `V1`, or `Admin` for v3.
+/// An operation and its API version: `V1`, or `Admin` for v3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct UsersRoute {
     pub(crate) dialect: Dialect,
@@ -60,7 +60,8 @@ impl From<EditError> for Trouble {
     }
 }
 
-/// Whether the caller may say who may do what where rights do not count: on the node's machine.
+/// Returns whether the caller may administer access control while it is not enforced: the caller
+/// has the permission, or the request is local.
 pub(super) fn may_here(client: &Client, head: &Parts) -> bool {
     client.caller.is_proven()
         || caller::is_local(&head.headers, client.peer) && caller::names_this_machine(&head.headers)
@@ -71,7 +72,7 @@ fn forbidden(reason: &str, dialect: Dialect) -> Response {
     super::denial::with_reason(error.write(dialect), reason)
 }
 
-/// Answers one request.
+/// Handles a user, role or permission request.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -119,7 +120,7 @@ async fn run(
             action: required("action")?,
         })
     };
-    // v1 asks whether there is one on the path of the list.
+    // v1 uses the list path to check whether a permission exists, too.
     let is_question = operation == UsersOperation::Permissions
         && dialect == Dialect::V1
         && optional("search")?.is_empty()
@@ -180,7 +181,8 @@ async fn run(
     Ok(if dialect == Dialect::V1 { rest(200, None, text) } else { success(text) })
 }
 
-/// Makes the first administrator: for who is on the node's machine, and beyond `loopback` has its key.
+/// Creates the first administrator. The request must be local, and if the node listens on a
+/// non-loopback address it must carry the operator key.
 async fn first(
     app: &App,
     client: &Client,
@@ -213,7 +215,7 @@ async fn first(
     })
 }
 
-/// Rows that fit, by page; names alone are all there are.
+/// Lists the matching rows. Name searches return all matches; the other lists are paged.
 fn listed(
     node: &quorate_raft::node::Node,
     dialect: Dialect,
@@ -260,7 +262,7 @@ fn listed(
         | UsersOperation::Revoke
         | UsersOperation::HasPermission => {
             let users = all.users.iter().map(|(user, _)| user).filter(|user| fits(&name, user));
-            // The reference shows hashes.
+            // Nacos returns the password hashes here.
             users.map(|user| json!({"username": user, "password": "******"})).collect()
         }
     };
@@ -281,7 +283,7 @@ fn listed(
     Ok(if dialect == Dialect::V1 { bare(page) } else { success(page) })
 }
 
-/// Who has which role, administrators among them.
+/// Returns all pairs of role and user, including the administrator role.
 fn roles(all: &AccessRecords) -> impl Iterator<Item = (&str, &str)> {
     all.users.iter().flat_map(|(name, user)| {
         let admin = user.is_admin.then_some(ADMIN_ROLE);

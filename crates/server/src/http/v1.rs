@@ -1,5 +1,5 @@
-//! The v1 dialect of `/nacos/v1/cs/configs`: how a request is read and how an
-//! answer is written. The rules that other generations share are in `operations`.
+//! The v1 config API, `/nacos/v1/cs/configs`: request parsing and response rendering. The logic
+//! shared with other API versions is in `operations`.
 
 pub(crate) mod listen;
 mod publish;
@@ -43,7 +43,7 @@ static ENCRYPTED_DATA_KEY: HeaderName = HeaderName::from_static("encrypted-data-
 static IS_BETA: HeaderName = HeaderName::from_static("isbeta");
 static TAG: HeaderName = HeaderName::from_static("tag");
 
-/// A required parameter, decoded.
+/// Returns a required parameter, decoded.
 fn required<'a>(
     pairs: &Pairs<'a>,
     name: &'static str,
@@ -56,17 +56,17 @@ fn optional<'a>(pairs: &Pairs<'a>, name: &str) -> Result<Option<Cow<'a, str>>, R
     pairs.first(name).map_err(malformed)
 }
 
-/// A key and the namespace as the client wrote it.
+/// A config key, and the namespace as the client sent it.
 struct NamedKey<'a> {
     key: GroupKey,
     tenant: Cow<'a, str>,
 }
 
-/// A get, read from its query.
+/// A parsed get request.
 struct Get<'a> {
     named: NamedKey<'a>,
     freshness: Freshness,
-    /// Asked for by name: never falls back to the formal content.
+    /// An explicitly requested tag. Such a request never falls back to the formal content.
     tag: Option<Cow<'a, str>>,
 }
 
@@ -84,7 +84,7 @@ fn read_get<'a>(query: &'a str, path: &str) -> Result<Get<'a>, Refused> {
     Ok(Get { named: NamedKey { key, tenant }, freshness: freshness(&pairs)?, tag })
 }
 
-/// How new what a get reads must be.
+/// Parses the consistency options of a get request.
 pub(crate) fn freshness_of(head: &Parts) -> Result<Freshness, Refused> {
     let query = head.uri.query().unwrap_or_default();
     freshness(&Pairs::parse(query, Form::None).map_err(malformed)?)
@@ -97,7 +97,7 @@ fn freshness(pairs: &Pairs<'_>) -> Result<Freshness, Refused> {
     })
 }
 
-/// A get that this node's state answers at once; `None` when it must wait first ([`get_later`]).
+/// Handles a get from local state. Returns `None` if the request has to wait ([`get_later`]).
 pub(crate) fn get_now(app: &App, client: &Client, head: &Parts) -> Option<Response> {
     let start = client_log::is_on().then(Instant::now);
     let get = match read_get(head.uri.query().unwrap_or_default(), head.uri.path()) {
@@ -107,7 +107,7 @@ pub(crate) fn get_now(app: &App, client: &Client, head: &Parts) -> Option<Respon
     (get.freshness == Freshness::Local).then(|| answer_get(app, client, &head.headers, get, start))
 }
 
-/// A get that waits until this node's state is new enough.
+/// Handles a get after waiting until this node's state meets the consistency options.
 pub(crate) async fn get_later(app: App, client: Client, head: Parts) -> Response {
     let start = client_log::is_on().then(Instant::now);
     let get = match read_get(head.uri.query().unwrap_or_default(), head.uri.path()) {
@@ -120,14 +120,14 @@ pub(crate) async fn get_later(app: App, client: Client, head: Parts) -> Response
     }
 }
 
-/// A failure, with the revision that this node is at.
+/// Renders a failure, with this node's current revision.
 fn not_done(app: &App, failure: &Failure) -> Response {
     let mut response = failed(failure);
     stamp(response.headers_mut(), app.node.store().revision());
     response
 }
 
-/// `true`, with the revision that made it so.
+/// Returns `true`, with the revision of the write.
 fn done(revision: Revision) -> Response {
     let mut response = respond(StatusCode::OK, &JSON, "true");
     stamp(response.headers_mut(), revision);
@@ -147,7 +147,7 @@ fn answer_get(
         Err(denied) => return *Refused::from(denied),
     };
     let tenant = &tenant;
-    // Seldom needed.
+    // Most configs have no gray release, so compute the labels lazily.
     let labels = LazyCell::new(|| caller::labels(headers, client.peer, tag.as_deref()));
     let (seen, revision) = config::get(&app.node, key, || &labels, tag.is_some());
     app.fetched.note(key, || labels.ip(), revision);
@@ -165,7 +165,8 @@ fn absent(revision: Revision) -> Response {
     response
 }
 
-/// What the head of each answer has, in the reference's order: a copy is made sooner than a new one.
+/// The header template of a successful get, in Nacos's order. Cloning it is faster than building a
+/// new map.
 static FOUND: LazyLock<HeaderMap> = LazyLock::new(|| {
     let unknown = || HeaderValue::from_static("");
     let mut headers = HeaderMap::with_capacity(12);
@@ -180,7 +181,7 @@ static FOUND: LazyLock<HeaderMap> = LazyLock::new(|| {
     headers
 });
 
-/// A configuration as its readers get it, and the revision that it was read at.
+/// Builds the response for a config that was read at `revision`.
 pub(crate) fn found(seen: &Seen, revision: Revision) -> Response {
     let mut response = Response::new(seen.content().into());
     let headers = response.headers_mut();
@@ -205,7 +206,7 @@ const fn type_value(content_type: ContentType) -> HeaderValue {
     HeaderValue::from_static(content_type.as_str())
 }
 
-/// A remove: `true` also when there was nothing.
+/// Handles a remove. Responds with `true` even if the config did not exist.
 pub(crate) async fn remove(app: App, client: Client, head: Parts, whole: Whole) -> Response {
     let start = Instant::now();
     let path = head.uri.path();
@@ -274,7 +275,7 @@ fn read_remove<'a>(
     Ok((NamedKey { key, tenant }, release, writer))
 }
 
-/// Who writes: a user who is known, else parameter `src_user`, else `username`.
+/// Returns the author: the authenticated user, else the `src_user` parameter, else `username`.
 fn writer(pairs: &Pairs<'_>, headers: &HeaderMap, client: &Client) -> Result<Writer, Refused> {
     let said = match optional(pairs, "src_user")? {
         Some(user) => Some(user),

@@ -1,5 +1,4 @@
-//! The third generation's route for clients: a get. Its refusals are written as v1
-//! writes them.
+//! The v3 client route for reading a config. Its errors use the v1 format.
 
 use std::cell::LazyCell;
 
@@ -18,7 +17,7 @@ use crate::app::App;
 use crate::operations::config::{self, Freshness};
 use crate::text::pairs::{Form, Pairs};
 
-/// Gets what a client sees of a configuration.
+/// Returns the version of the config that this client should receive.
 pub(crate) async fn get(app: App, client: Client, head: Parts) -> Response {
     let fresh = match v1::freshness_of(&head) {
         Ok(Freshness::Local) => Ok(()),
@@ -37,7 +36,7 @@ pub(crate) async fn get(app: App, client: Client, head: Parts) -> Response {
     response
 }
 
-/// What a client sees, in the reference's order.
+/// The response body, with fields in Nacos's order.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ClientConfigBody<'a> {
@@ -86,7 +85,7 @@ async fn read(app: &App, client: &Client, head: &Parts) -> Result<Response, Refu
     let data_id = required("dataId")?;
     let namespace = pairs.first("namespaceId").map_err(malformed)?.unwrap_or_default();
     let key = client.caller.may(check::key(&namespace, &data_id, &group)?)?;
-    // No tag is looked for: this generation has no label for it.
+    // v3 has no tag label, so tag releases never match.
     let labels = LazyCell::new(|| caller::labels(&head.headers, client.peer, Some("")));
     let (seen, revision) = config::get(&app.node, &key, || &labels, false);
     app.fetched.note(&key, || labels.ip(), revision);

@@ -1,5 +1,5 @@
-//! What pages and scripts look at beside the answers of the reference: what was found, lists, news. JSON,
-//! described by `docs/openapi.json`.
+//! Quorate's JSON routes for the console and scripts: search, lists and events. They are described
+//! in `docs/openapi.json`.
 
 mod clients;
 mod configs;
@@ -34,7 +34,7 @@ use crate::operations::waited::IsWaited;
 use crate::parameters;
 use crate::text::pairs::{Form, Malformed, Pairs};
 
-/// What is asked.
+/// The routes of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ViewRoute {
     /// `GET /quorate/v1/configs`
@@ -61,7 +61,7 @@ pub(crate) enum ViewRoute {
     Subscribers,
 }
 
-/// Answers one request.
+/// Handles a request to one of these routes.
 pub(crate) async fn answer<B>(
     app: App,
     client: Client,
@@ -105,7 +105,8 @@ where
     response
 }
 
-/// An answer; a large one if there is room for it until it is sent. What was done is told in any case.
+/// Builds the response and charges a large one to the memory budget. The result of a change is
+/// always sent.
 fn counted(app: &App, asked: ViewRoute, body: &Value) -> Result<Response, Refused> {
     let response = answer_json(StatusCode::OK, &PLAIN_JSON, body);
     let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
@@ -132,7 +133,7 @@ fn failed(failure: &Failure) -> Refused {
     refused(failure.status(), &text)
 }
 
-/// Walks over much off the request threads.
+/// Runs a long scan on a blocking thread.
 async fn walk<T: Send + 'static>(
     app: &App,
     look: impl FnOnce(&App, &IsWaited) -> T + Send + 'static,
@@ -146,10 +147,10 @@ async fn walk<T: Send + 'static>(
     })
 }
 
-/// Those of a request, all of which are in its query.
+/// The query parameters of a request.
 struct ViewParameters<'a>(Pairs<'a>);
 
-/// Separates the parts of a place in a list. No part of a key can hold it.
+/// Separates the parts of a cursor. No part of a key can contain this character.
 const SEPARATOR: char = '~';
 
 impl<'a> ViewParameters<'a> {
@@ -167,26 +168,26 @@ impl<'a> ViewParameters<'a> {
         fresh.map_err(|failure| failed(&failure))
     }
 
-    /// `None` when it is blank or was not sent.
+    /// Returns a parameter, or `None` if it is missing or blank.
     fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, Refused> {
         let text = self.0.first(name).map_err(malformed)?;
         Ok(text.filter(|text| !text.trim().is_empty()))
     }
 
-    /// A number from 1 on.
+    /// Parses an integer from 1 to `most`.
     fn number(&self, name: &str, default: usize, most: usize) -> Result<usize, Refused> {
         let Some(text) = self.text(name)? else { return Ok(default) };
         let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
         number.ok_or_else(|| bad(&format!("{name} must be between 1 and {most}")))
     }
 
-    /// A number from 0 on.
+    /// Parses `skip`, which defaults to 0.
     fn skip(&self) -> Result<usize, Refused> {
         let Some(text) = self.text("skip")? else { return Ok(0) };
         text.trim().parse().map_err(|_| bad("skip must be a non-negative integer"))
     }
 
-    /// Where a part of a list begins that is counted by positions: as the last one said, or as is wanted.
+    /// Returns the start offset of a page: the `after` cursor if present, otherwise `skip`.
     fn position(&self) -> Result<usize, Refused> {
         match self.text("after")? {
             Some(text) => text.parse().map_err(|_| no_place()),
@@ -194,7 +195,7 @@ impl<'a> ViewParameters<'a> {
         }
     }
 
-    /// One of several words, the first unless it is sent.
+    /// Parses one of the given values. The first is the default.
     fn choice<T: Copy, const N: usize>(
         &self,
         name: &str,
@@ -207,21 +208,21 @@ impl<'a> ViewParameters<'a> {
         found.ok_or_else(|| bad(&format!("{name} must be one of: {}", allowed())))
     }
 
-    /// Texts with commas between them.
+    /// Parses a comma-separated list.
     fn list(&self, name: &str) -> Result<Vec<String>, Refused> {
         let text = self.0.list(name).map_err(malformed)?.unwrap_or_default();
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         Ok(parts.map(str::to_owned).collect())
     }
 
-    /// The namespace that is looked at; `None`: all of them. Blank is the public one.
+    /// Returns the requested namespace, or `None` for all namespaces. Blank means `public`.
     fn namespace(&self) -> Result<Option<NamespaceId>, Refused> {
         let text = self.0.first("namespace").map_err(malformed)?;
         let parsed = text.map(|text| NamespaceId::parse_or_public(&text)).transpose();
         parsed.map_err(|why| bad(&format!("invalid namespace: {why}")))
     }
 
-    /// The configuration that is asked about.
+    /// Returns the key of the requested config.
     fn key(&self) -> Result<GroupKey, Refused> {
         let [namespace, group, data_id] =
             ["namespace", "group", "dataId"].map(|name| self.text(name));
@@ -230,21 +231,21 @@ impl<'a> ViewParameters<'a> {
             .map_err(|why| bad(&why))
     }
 
-    /// The service that is asked about, if one is.
+    /// Returns the key of the requested service, if the request names one.
     fn service(&self) -> Result<Option<ServiceKey>, Refused> {
         let Some(name) = self.text("service")? else { return Ok(None) };
         let (namespace, group) = (self.text("namespace")?, self.text("group")?);
         service(&namespace.unwrap_or_default(), &group.unwrap_or_default(), &name).map(Some)
     }
 
-    /// Where the last call ended.
+    /// Parses the `after` cursor, which is the key at which the previous page ended.
     fn after(&self) -> Result<Option<GroupKey>, Refused> {
         let text = self.text("after")?;
         text.map(|text| key_at(&text).ok_or_else(no_place)).transpose()
     }
 }
 
-/// A service by its names; a blank namespace is the public one.
+/// Validates and builds a service key. A blank namespace means `public`.
 fn service(namespace: &str, group: &str, name: &str) -> Result<ServiceKey, Refused> {
     let named = parameters::naming::names(namespace, group, name);
     named.map_err(|why| bad(&parameters::explained(why)))?;
@@ -264,7 +265,7 @@ fn no_place() -> Refused {
     bad("invalid after parameter: use the value of next from a previous response")
 }
 
-/// The place of a key in a list, as `next` has it.
+/// Encodes a key as a cursor for `next`.
 fn place_of(key: &GroupKey) -> String {
     [key.namespace(), key.group(), key.data_id()].join(&SEPARATOR.to_string())
 }
@@ -273,7 +274,7 @@ fn key_at(place: &str) -> Option<GroupKey> {
     GroupKey::from_record(&place.replace(SEPARATOR, "\u{2}")).ok()
 }
 
-/// A row about a configuration.
+/// Returns a JSON object with the key's fields followed by `more`.
 fn row(key: &GroupKey, more: Value) -> Value {
     let mut row =
         json!({"namespace": key.namespace(), "group": key.group(), "dataId": key.data_id()});

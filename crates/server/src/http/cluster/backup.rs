@@ -1,4 +1,4 @@
-//! Backups over HTTP: one is begun, then fetched in parts.
+//! Backups over HTTP. The client creates a backup and then downloads it in ranges.
 
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
@@ -30,7 +30,7 @@ fn failed(error: &BackupError, path: &str) -> Response {
     error_page(status, &error.to_string(), path)
 }
 
-/// `POST`: takes one.
+/// Handles `POST`: creates a backup.
 pub(super) async fn begin(app: &App, path: &str) -> Response {
     match app.node.begin_backup(app.deadline()).await {
         Ok(Backup { name, size_bytes, index }) => {
@@ -40,7 +40,7 @@ pub(super) async fn begin(app: &App, path: &str) -> Response {
     }
 }
 
-/// `GET`: a part of it.
+/// Handles `GET`: returns a byte range of a backup.
 pub(super) async fn part(app: &App, query: &str, path: &str) -> Response {
     let (name, offset, length) = match BackupRange::parse(query, path) {
         Ok(BackupRange { name, offset, length }) => (name, offset, length),

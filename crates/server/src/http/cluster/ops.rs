@@ -1,4 +1,5 @@
-//! The reference's Raft operations, over one group instead of its several.
+//! Nacos's Raft operations API. Nacos has several Raft groups, and all of them map to Quorate's
+//! single group.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ struct RaftCommandForm {
 }
 
 impl RaftCommandForm {
-    /// In JSON, or in a form as the reference's own client for administrators sends it.
+    /// Parses JSON, or the form that the Nacos maintainer client sends.
     fn read(body: &[u8]) -> Result<Self, String> {
         if body.trim_ascii_start().starts_with(b"{") {
             return serde_json::from_slice(body).map_err(|error| error.to_string());
@@ -39,7 +40,7 @@ impl RaftCommandForm {
     }
 }
 
-/// The envelope of v1 and v2.
+/// The response envelope of v1 and v2.
 #[derive(Serialize)]
 struct RestResult {
     code: u32,
@@ -54,7 +55,7 @@ struct Success {
     data: Option<()>,
 }
 
-/// The groups of the reference; here they are one.
+/// Nacos's Raft group names. All are aliases for the same group.
 const GROUPS: [&str; 4] = [
     "nacos_config",
     "naming_persistent_service_v2",
@@ -62,7 +63,7 @@ const GROUPS: [&str; 4] = [
     "naming_instance_metadata",
 ];
 
-/// v1 and v2: the code tells.
+/// Handles v1 and v2, which always return HTTP 200 and report the result in `code`.
 pub(super) async fn answer(app: &App, body: &[u8]) -> Response {
     let answer = |code, message| {
         json(StatusCode::OK, &PLAIN_JSON, &RestResult { code, message, data: None })
@@ -73,8 +74,8 @@ pub(super) async fn answer(app: &App, body: &[u8]) -> Response {
     }
 }
 
-/// v3 of the reference answers success whatever happened. An error is never told as success here:
-/// it gets the envelope of v3 with the code of a server error.
+/// Handles v3. Nacos reports success even on failure; Quorate instead returns the v3 envelope with
+/// the server error code.
 pub(super) async fn answer_v3(app: &App, body: &[u8]) -> Response {
     match execute(app, body).await {
         Ok(()) => {
@@ -110,12 +111,12 @@ async fn execute(app: &App, body: &[u8]) -> Result<(), String> {
             }
             app.node.take_snapshot().await.map(drop).map_err(|error| error.to_string())
         }
-        // What is not there is removed already.
+        // Removing a node that is not a member succeeds.
         "removePeer" | "removePeers" => {
             let ids: BTreeSet<_> = list(&value).filter_map(|it| id_of(app, it)).collect();
             if ids.is_empty() { Ok(()) } else { change(app, Change::Remove { ids }).await }
         }
-        // The first is how the reference spells it.
+        // `restRaftCluster` is Nacos's spelling.
         "restRaftCluster" | "changePeers" => change_to(app, &value).await,
         "resetPeers" => {
             Err("resetPeers is not supported because it could create a second cluster; restore a \
@@ -140,7 +141,8 @@ async fn change(app: &App, change: Change) -> Result<(), String> {
     done.map(drop).map_err(|error| error.to_string())
 }
 
-/// Members become those at these addresses: who is missing is added, then the others go.
+/// Changes the membership to the given addresses. Adds the missing nodes first, then removes the
+/// others.
 async fn change_to(app: &App, value: &str) -> Result<(), String> {
     let wanted: BTreeSet<_> = list(value).collect();
     if wanted.is_empty() {

@@ -1,5 +1,5 @@
-//! Logging in by browser at an issuer: where that can be done, how it begins, and how it ends. JSON, for the
-//! console.
+//! The console's JSON routes for the OIDC authorization code flow: list the providers, begin a
+//! login, and complete it.
 
 use std::net::IpAddr;
 
@@ -23,7 +23,7 @@ use crate::app::App;
 use crate::audit::Actor;
 use crate::operations::logins;
 
-/// What is asked.
+/// The OIDC login routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BrowserRoute {
     /// `GET /quorate/v1/login`
@@ -40,7 +40,7 @@ struct ChosenIssuer {
     issuer: String,
 }
 
-/// Answers one request.
+/// Handles an OIDC login request.
 pub(crate) async fn answer<B>(
     app: App,
     peer: IpAddr,
@@ -77,14 +77,14 @@ async fn begin(app: &App, peer: IpAddr, head: &Parts, bytes: &[u8]) -> Result<Re
 
 async fn end(app: &App, peer: IpAddr, head: &Parts, bytes: &[u8]) -> Result<Response, Refused> {
     let (console, returned): (_, Returned) = read(peer, head, bytes)?;
-    // Who may come in is on its way.
+    // The node has not replicated the providers and roles yet.
     if !app.node.has_started() || app.access.stance() == Stance::Starting {
         return Err(Box::new(busy(STARTS)));
     }
     let from = caller::proven_address(app, &head.headers, peer);
     let arrived = match app.access.end_login(&returned, &console, from).await {
         Ok(arrived) => {
-            // In the audit log stands the login itself.
+            // No actor is needed, because the login itself is recorded in the audit log.
             let nobody = Actor::default();
             let login = logins::begin(app.edit(&nobody), &arrived).await;
             app.access.welcome(&arrived, login.as_deref())
@@ -101,7 +101,7 @@ async fn end(app: &App, peer: IpAddr, head: &Parts, bytes: &[u8]) -> Result<Resp
                 tracing::warn!(error = text, "OIDC login failed");
             }
             if why != NoLogin::Busy {
-                // Whatever else a page says is no name.
+                // Record only a configured provider name, never arbitrary client input.
                 let known = app.access.login_issuers();
                 let entry = known.iter().find(|name| *name == returned.issuer());
                 note(app, peer, head, entry.map(String::as_str).unwrap_or_default(), false);
@@ -111,20 +111,20 @@ async fn end(app: &App, peer: IpAddr, head: &Parts, bytes: &[u8]) -> Result<Resp
     }
 }
 
-/// Sends a browser on that has come back to the address of one issuer.
+/// Redirects a browser that has returned to the redirect URI of a specific provider.
 pub(crate) fn came_back(app: &App, uri: &Uri) -> Option<Response> {
     let query = uri.query().filter(|query| !query.is_empty())?;
     let next = HeaderValue::try_from(app.access.next_address(uri.path(), query)?).ok()?;
     let mut response = respond(StatusCode::FOUND, &TEXT, "");
     let headers = response.headers_mut();
     headers.insert(LOCATION, next);
-    // It has a code in it.
+    // The URL contains the authorization code.
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     never_store(headers);
     Some(response)
 }
 
-/// The address of the page that asks, and what it says.
+/// Returns the origin of the requesting page and the parsed JSON body.
 fn read<T: DeserializeOwned>(
     peer: IpAddr,
     head: &Parts,
@@ -146,7 +146,8 @@ fn read<T: DeserializeOwned>(
     Ok((console, said.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?))
 }
 
-/// Browsers say with each `POST` of which page it is, whatever proxies are between.
+/// Returns the page's origin. Browsers send `Origin` with every `POST`, and proxies do not rewrite
+/// it.
 fn page(headers: &HeaderMap) -> Option<String> {
     let origin = caller::header(headers, &ORIGIN)?;
     let is_web = origin.starts_with("http://") || origin.starts_with("https://");

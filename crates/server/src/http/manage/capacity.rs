@@ -1,4 +1,4 @@
-//! What a namespace or a group may hold.
+//! Capacity limits of namespaces and groups.
 
 use hyper::StatusCode;
 use quorate_core::key::{Group, PUBLIC_NAMESPACE};
@@ -10,8 +10,8 @@ use super::ManageRequest;
 use super::config::walk;
 use crate::operations::capacity::{self, CapacityChange, CapacityOwner};
 
-/// Whose capacity is asked about, the name of its field, and its name. The namespace comes first,
-/// as in the reference.
+/// Returns the owner of the requested capacity, its response field name, and its name. As in Nacos,
+/// the namespace takes precedence over the group.
 fn holder(request: &ManageRequest) -> Result<(CapacityOwner, &'static str, String), Trouble> {
     let pairs = request.checked()?;
     if let Some(name) = request.filled(&pairs, request.dialect.namespace())? {
@@ -33,7 +33,7 @@ fn holder(request: &ManageRequest) -> Result<(CapacityOwner, &'static str, Strin
     Err(incomplete(request, text))
 }
 
-/// 400: none of several parameters is there.
+/// Returns the 400 error for a request that has none of several alternative parameters.
 fn incomplete(request: &ManageRequest, text: &str) -> Trouble {
     if request.dialect != Dialect::V1 {
         return Trouble::missing(text);
@@ -43,8 +43,8 @@ fn incomplete(request: &ManageRequest, text: &str) -> Trouble {
     Trouble::Written(Box::new(response))
 }
 
-/// What a namespace or a group holds, and may hold. What nobody set is shown as the reference's
-/// default, and limits nothing.
+/// Returns the usage and limits of a namespace or group. An unset limit is shown as Nacos's default
+/// but is not enforced.
 pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     let (holder, field, name) = holder(request)?;
     let namespace = match &holder {
@@ -52,7 +52,7 @@ pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
         CapacityOwner::Group(_) => PUBLIC_NAMESPACE,
     };
     request.client.caller.may_know(namespace)?;
-    // To count what there is is to walk over it.
+    // Counting the usage requires a scan.
     let caller = request.client.caller.clone();
     let counted =
         walk(&request.app, move |app, _| Ok(capacity::standing(&app.node, &holder, &caller)));

@@ -1,4 +1,4 @@
-//! Configurations: shown, found, published, removed, copied.
+//! Handlers that get, search, publish and delete configs.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -57,7 +57,8 @@ pub(super) async fn detail(request: &ManageRequest) -> Result<Response, Trouble>
     Ok(with_content(&request.app, bytes, write).await?)
 }
 
-/// As a client gets it, in the envelope of v2, which leaves out what is not there.
+/// Returns the content that this client should receive, in the v2 envelope. That envelope omits
+/// null fields.
 pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     let (seen, revision) = {
         let pairs = request.checked()?;
@@ -99,7 +100,7 @@ fn tag(
 pub(super) async fn publish(request: ManageRequest) -> Result<Response, Trouble> {
     let large = request.whole.bytes.len() > body::LARGE_BYTES;
     let app = request.app.clone();
-    // The body is read where it may take its time, and goes with the request.
+    // A large body is parsed on a blocking thread, and is dropped together with the request.
     let read = body::off_thread(large, move || Ok(read_publish(&request)));
     let (wanted, options) = read.await??;
     let (node, deadline) = (&app.node, app.deadline());
@@ -140,7 +141,7 @@ fn read_publish(request: &ManageRequest) -> Result<(PublishRequest, Options), Tr
     Ok((wanted, options))
 }
 
-/// Other tags and another description; the content stays, so no listener hears of it.
+/// Updates the tags and description. The content is unchanged, so listeners are not notified.
 pub(super) async fn describe_anew(request: ManageRequest) -> Result<Response, Trouble> {
     let (key, tags, description, writer) = {
         let pairs = request.checked()?;
@@ -178,7 +179,7 @@ pub(super) async fn remove(request: ManageRequest) -> Result<Response, Trouble> 
     Ok(success(true))
 }
 
-/// The numbers of the parameter `ids`: lists such as `1,2`, and several of them.
+/// Parses the `ids` parameter, which may be repeated and may hold comma-separated lists.
 pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
     let mut ids = BTreeSet::new();
     for list in pairs.all("ids") {
@@ -191,7 +192,7 @@ pub(super) fn ids(pairs: &Pairs<'_>) -> Result<BTreeSet<u64>, Trouble> {
     Ok(ids)
 }
 
-/// The namespace in which the third generation looks for numbers; all, when none is named.
+/// Returns the namespace to which v3 restricts a lookup by ID. `None` means all namespaces.
 pub(super) fn within(
     request: &ManageRequest,
     pairs: &Pairs<'_>,
@@ -211,7 +212,8 @@ pub(super) async fn remove_many(request: ManageRequest) -> Result<Response, Trou
     };
     config::check_fields(&Describe::default(), &writer)?;
     request.settled().await?;
-    // Whether they may be removed is judged below: who may not read them may do that.
+    // Look up without a read check, because a caller may have write permission only. The removal is
+    // authorized below.
     let found = walk(&request.app, move |app, is_waited| {
         Ok(search::by_ids(&app.node, &Caller::anybody(), (&ids, within.as_ref()), is_waited))
     });
@@ -237,7 +239,7 @@ pub(super) fn catalog(request: &ManageRequest) -> Result<Response, Trouble> {
     Ok(rest(200, None, datum.map(|datum| rows::described(&datum, true))))
 }
 
-/// What is looked for, and which page of it.
+/// A search filter and the requested page.
 struct Search {
     filter: Filter,
     number: usize,
@@ -247,7 +249,7 @@ struct Search {
 
 fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
     let pairs = request.pairs()?;
-    // Its sister `searchDetail` heeds more.
+    // This route ignores the `search` mode and the content filter, unlike `searchDetail`.
     let is_plain = request.head.uri.path().ends_with("/v3/console/cs/config/list");
     let is_accurate = !is_plain && pairs.is("search", "accurate");
     let pairs = if is_accurate { request.checked()? } else { pairs };
@@ -262,7 +264,7 @@ fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
     let text = |text: String| {
         if is_accurate { TextMatcher::exact(&text) } else { TextMatcher::like(&text) }
     };
-    // v2 searches by the names of v1.
+    // v2 search uses the v1 parameter names.
     let (namespace, tags, content) = if is_old {
         ("tenant", "config_tags", "config_detail")
     } else {
@@ -296,7 +298,7 @@ fn read_search(request: &ManageRequest) -> Result<Search, Trouble> {
     })
 }
 
-/// Walks over all configurations off the request threads.
+/// Runs a scan over all configs on a blocking thread.
 pub(super) async fn walk<T: Send + 'static>(
     app: &App,
     look: impl FnOnce(&App, &IsWaited) -> Result<T, Trouble> + Send + 'static,
@@ -307,7 +309,7 @@ pub(super) async fn walk<T: Send + 'static>(
 pub(super) async fn search(request: ManageRequest) -> Result<Response, Trouble> {
     let Search { filter, number, size, is_accurate } = read_search(&request)?;
     let (dialect, caller) = (request.dialect, request.client.caller.clone());
-    // A page may be as large as all there is.
+    // The page size is unlimited, so the response is also built on the blocking thread.
     let listed = walk(&request.app, move |app, is_waited| {
         let found = search::search(&app.node, &caller, &filter, (number, size), is_waited);
         list(app, dialect, found, !is_accurate)
@@ -315,10 +317,10 @@ pub(super) async fn search(request: ManageRequest) -> Result<Response, Trouble> 
     listed.await
 }
 
-/// Bytes of a row beside the content.
+/// Estimated size of a result row in bytes, excluding the content.
 pub(super) const ROW: usize = 512;
 
-/// Makes an answer of about so many bytes, if there is room for it until it is sent.
+/// Builds a response of about `bytes` bytes, if the memory budget can hold it until it is sent.
 pub(super) fn large(
     app: &App,
     bytes: usize,
@@ -337,7 +339,7 @@ fn list(
     found: Page<(GroupKey, ConfigDatum)>,
     with_key: bool,
 ) -> Result<Response, Trouble> {
-    // Old rows have the contents.
+    // v1 and v2 rows include the content.
     let content = |datum: &ConfigDatum| if dialect.is_v3() { 0 } else { datum.content_bytes() };
     let bytes = found.items.iter().map(|(_, datum)| ROW + content(datum)).sum();
     large(app, bytes, || match dialect {

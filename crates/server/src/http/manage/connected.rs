@@ -1,4 +1,5 @@
-//! Who is connected by gRPC, what clients say of themselves, and that they go elsewhere.
+//! Handlers for gRPC connections: listing them, querying client metrics, and redirecting clients to
+//! other nodes.
 
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use super::{ConfigOperation, ManageRequest};
 use crate::ask::{Load, Question, ask_all};
 use crate::parameters;
 
-/// Clients answer within a second, and then there is the way back.
+/// Timeout for a client metrics query: one second for the clients, plus the round trip between
+/// nodes.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// How long other nodes may take to say how much they have to do.
+/// Timeout for other nodes to report their load.
 const LOADS_WITHIN: Duration = Duration::from_secs(1);
 
 async fn asked<T: DeserializeOwned>(
@@ -32,7 +34,7 @@ pub(super) async fn metrics(request: ManageRequest) -> Result<Response, Trouble>
         let ip = request.required(&pairs, "ip")?;
         let data_id = request.filled(&pairs, "dataId")?.unwrap_or_default();
         let group = request.filled(&pairs, request.dialect.group())?.unwrap_or_default();
-        // In v1 a client may be asked for all that it listens to.
+        // In v1, a request without a key queries all configs that the client listens to.
         let is_all = !request.dialect.is_v3() && (data_id.is_empty() || group.is_empty());
         let key = if is_all {
             None
@@ -55,7 +57,7 @@ pub(super) async fn current(request: &ManageRequest) -> Result<Response, Trouble
     Ok(if request.dialect == Dialect::V2 { bare(rows) } else { success(rows) })
 }
 
-/// The nodes that answered, and how many there are.
+/// Returns the load of each reachable node, and the total number of members.
 async fn loads(request: &ManageRequest) -> (Vec<Load>, usize) {
     let mut loads: Vec<Load> = asked(request, Question::Load, Some(LOADS_WITHIN)).await;
     loads.sort_by(|one, other| one.address.cmp(&other.address));
@@ -83,7 +85,7 @@ pub(super) async fn cluster(request: &ManageRequest) -> Result<Response, Trouble
     Ok(if is_old { bare(answer) } else { success(answer) })
 }
 
-/// A tenth more than a number, as the reference's language writes it.
+/// Returns `number * 1.1`, formatted like a Java float.
 fn tenth_more(number: usize) -> String {
     let tenths = number * 11;
     format!("{}.{}", tenths / 10, tenths % 10)
@@ -167,7 +169,7 @@ pub(super) async fn reload_smart(request: ManageRequest) -> Result<Response, Tro
     Ok(done(request.dialect, "Ok"))
 }
 
-/// Whether a number is over another by more than a share of that.
+/// Returns whether `number` exceeds `other` by more than the fraction `factor`.
 fn is_over(number: usize, other: usize, factor: f64) -> bool {
     let float = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
     float(number) > float(other) * (1.0 + factor)

@@ -1,4 +1,4 @@
-//! Many configurations at once into a namespace: copies of others, or those of an archive.
+//! Bulk publishing into a namespace, for clone and import.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::operations::waited::IsWaited;
 use crate::parameters;
 use crate::text::pairs::Pairs;
 
-/// How a clone or an import ended, as v1 and as v3 say it. HTTP says 200 of all of them.
+/// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CopyOutcome {
     v1: (u32, &'static str),
@@ -58,7 +58,7 @@ impl CopyOutcome {
         }
     }
 
-    /// Nothing was done, and here is why.
+    /// Returns this outcome as an error with a reason. Nothing has been changed.
     pub(super) fn refuse_because(self, dialect: Dialect, why: &str) -> Trouble {
         let (Code(code, text), (code_of_v1, own)) = (self.v3, self.v1);
         let data = json!({"succCount": 0});
@@ -72,13 +72,13 @@ impl CopyOutcome {
         }))
     }
 
-    /// Nothing was done.
+    /// Returns this outcome as an error. Nothing has been changed.
     pub(super) fn refuse(self, dialect: Dialect) -> Trouble {
         Trouble::Written(Box::new(self.answer(dialect, json!({"succCount": 0}))))
     }
 }
 
-/// What is to be done with a configuration that is there already.
+/// Parses the conflict policy for configs that already exist.
 pub(super) fn read_policy(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<Policy, Trouble> {
     Ok(match request.filled(pairs, "policy")?.as_deref() {
         None | Some("ABORT") => Policy::Abort,
@@ -92,7 +92,7 @@ pub(super) fn read_policy(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<
     })
 }
 
-/// The namespace that a clone or an import goes to.
+/// Returns the target namespace of a clone or import, which must exist.
 pub(super) fn target(
     request: &ManageRequest,
     pairs: &Pairs<'_>,
@@ -106,8 +106,8 @@ pub(super) fn target(
     }
 }
 
-/// Does many changes to their end, whether the client waits for it or not. `share` is of the bytes
-/// that may be in memory.
+/// Applies a bulk change to completion, even if the client disconnects. `share` is the memory
+/// reservation, which is held until then.
 pub(super) async fn change_all(
     request: &ManageRequest,
     policy: Policy,
@@ -129,7 +129,7 @@ pub(super) async fn change_all(
     changing.await.map_err(stopped)
 }
 
-/// Publishes, and counts as the answers have it.
+/// Publishes the configs, and returns the counts in Nacos's response format.
 pub(super) async fn publish_all(
     request: &ManageRequest,
     policy: Policy,
@@ -157,7 +157,7 @@ pub(super) async fn publish_all(
     Ok(counts)
 }
 
-/// One configuration that is to be copied.
+/// A config to clone.
 #[derive(Deserialize)]
 struct Copied {
     #[serde(alias = "cfgId", alias = "configId")]
@@ -168,7 +168,7 @@ struct Copied {
     group: Option<String>,
 }
 
-/// A number, or the text of one: more digits than a script's number holds.
+/// A config ID as a number or a string. IDs have more digits than a JavaScript number can hold.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Number {
@@ -208,7 +208,8 @@ fn read_clone(
         Dialect::Console => "targetNamespaceId",
         Dialect::V2 | Dialect::Admin => "namespaceId",
     };
-    // Each generation has another name for it: a copy must not go to the public one by mistake.
+    // Require the parameter: its name differs between API versions, and a wrong name must not clone
+    // into `public`.
     request.sent(&pairs, name)?;
     let wanted: Vec<Copied> = serde_json::from_slice(&request.whole.bytes).map_err(|error| {
         Trouble::missing(format!(
@@ -230,7 +231,7 @@ fn read_clone(
         found.into_iter().map(|found| (search::id_of(&found.0), found)).collect();
     let mut copies = Vec::new();
     for copied in wanted {
-        // Of several with one number the first counts.
+        // If an ID appears more than once, only its first entry is used.
         let Some((key, datum)) = found.remove(&copied.id.value()) else { continue };
         let or = |text: Option<String>, old: &str| {
             text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| old.to_owned())
@@ -247,7 +248,8 @@ fn read_clone(
     Ok((policy, copies))
 }
 
-/// A copy keeps type, content, application and description, not the tags.
+/// Builds the publish request for a clone. It keeps the type, content, application and description,
+/// but not the tags.
 fn copy_of(
     key: Allowed<Write, GroupKey>,
     datum: &ConfigDatum,

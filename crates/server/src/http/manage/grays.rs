@@ -1,4 +1,4 @@
-//! Beta releases: shown, ended.
+//! Handlers that show and stop beta gray releases.
 
 use hyper::StatusCode;
 use quorate_core::command::{Outcome, Reply};
@@ -15,7 +15,8 @@ pub(super) async fn beta(request: &ManageRequest) -> Result<Response, Trouble> {
     let key: Allowed<Read, _> = request.allowed(&request.checked()?)?;
     let (node, dialect) = (&request.app.node, request.dialect);
     let held = config::standing(node, &key).releases;
-    // One that ended with its configuration is kept for who undoes that, and nobody gets it.
+    // A gray release that ended when its config was deleted is kept for rollback, but is not
+    // served.
     let gray = held.and_then(|held| held.named(BETA).filter(|gray| gray.is_in_force()).cloned());
     if gray.is_none() && !matches!(dialect, Dialect::V1 | Dialect::Console) {
         return Err(Trouble::not_found("Config is not in beta."));

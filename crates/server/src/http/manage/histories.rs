@@ -1,4 +1,4 @@
-//! History: listed, shown, beside what came after.
+//! Handlers that list history entries, show one, and compare one with the next version.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::operations::search::SearchHit;
 use crate::operations::{Page, history, search};
 use crate::text::pairs::Pairs;
 
-/// Records of a page.
+/// Maximum number of history entries per page.
 const LARGEST_PAGE: usize = 500;
 
-/// Answers from what is on disk, off the request threads.
+/// Runs a handler that reads history from disk on a blocking thread.
 pub(super) async fn read(
     request: ManageRequest,
     answer: fn(&ManageRequest) -> Result<Response, Trouble>,
@@ -33,7 +33,7 @@ pub(super) fn list(request: &ManageRequest) -> Result<Response, Trouble> {
     let (number, size) = request.page(&pairs, 100, LARGEST_PAGE)?;
     let is_blank = |name| pairs.first(name).ok().flatten().is_some_and(|it| it.trim().is_empty());
     let found = if !request.dialect.is_v3() && ["dataId", "group"].into_iter().any(is_blank) {
-        // No configuration has such a name.
+        // No config has a blank data ID or group.
         request.sent(&pairs, "dataId")?;
         request.sent(&pairs, "group")?;
         Page { total: 0, number, size, items: Vec::new() }
@@ -41,7 +41,7 @@ pub(super) fn list(request: &ManageRequest) -> Result<Response, Trouble> {
         history::list(&request.app.node, &request.allowed(&pairs)?, number, size)
     };
     let Page { total, number, size, items } = found;
-    // One after the other: all contents of a page together may be large.
+    // Read the entries one at a time, because the contents of a whole page may be large.
     let items = items.iter().map(|stub| {
         let record = history::read(stub)?;
         Ok(match request.dialect {
@@ -54,7 +54,7 @@ pub(super) fn list(request: &ManageRequest) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { bare(page) } else { success(page) })
 }
 
-/// The record that is asked for, if there is one of this configuration.
+/// Returns the requested history entry, if it exists. Fails if it belongs to another config.
 fn asked(
     request: &ManageRequest,
     pairs: &Pairs<'_>,
@@ -111,7 +111,7 @@ pub(super) fn previous(request: &ManageRequest) -> Result<Response, Trouble> {
     shown(request, record.as_ref())
 }
 
-/// All configurations of a namespace, by their names alone.
+/// Lists all configs of a namespace, without their content.
 pub(super) async fn configs(request: ManageRequest) -> Result<Response, Trouble> {
     let dialect = request.dialect;
     let namespace = {

@@ -1,4 +1,4 @@
-//! Who listens to what.
+//! Handlers that list listeners by config or by client address.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ use crate::operations::listeners::{self, ClientHashes};
 use crate::text::pairs::Pairs;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
-/// As each generation writes it; the misspelt property is that of the reference.
+/// Renders listeners in the format of the API version. The misspelled field name is Nacos's.
 fn answer(dialect: Dialect, asked: &str, claims: &ClientHashes) -> Response {
     match dialect {
         Dialect::V1 | Dialect::V2 => {
@@ -21,7 +21,7 @@ fn answer(dialect: Dialect, asked: &str, claims: &ClientHashes) -> Response {
     }
 }
 
-/// Whether other nodes are asked, too.
+/// Returns whether to include the listeners of other nodes.
 fn is_everywhere(request: &ManageRequest, pairs: &Pairs<'_>) -> Result<bool, Trouble> {
     request.flag(pairs, "aggregation", true)
 }
@@ -64,7 +64,7 @@ pub(super) async fn of_ip(request: ManageRequest) -> Result<Response, Trouble> {
     Ok(answer(dialect, "ip", &claims))
 }
 
-/// The wire's group key; v1 leaves the public namespace out.
+/// Formats a group key for a response. v1 omits the `public` namespace.
 fn written(key: &GroupKey, dialect: Dialect) -> String {
     let mut text = key.to_string();
     if dialect == Dialect::V1 && key.namespace() == PUBLIC_NAMESPACE {

@@ -1,4 +1,4 @@
-//! Namespaces in four generations.
+//! Namespace handlers for v1, v2, v3 admin and v3 console.
 
 use hyper::StatusCode;
 use quorate_core::key::{NamespaceId, PUBLIC_NAMESPACE};
@@ -13,10 +13,10 @@ use crate::operations::namespace::{self, ListedNamespace};
 use crate::parameters::{NAMESPACE, NAMESPACE_NAME};
 use crate::text::pairs::Pairs;
 
-/// Longest id, in characters (controller of the reference).
+/// Maximum length of a namespace ID in characters, as in Nacos's controller.
 const LONGEST: usize = 128;
 
-/// All of them; to count what is in them is to walk over all configurations.
+/// Lists the namespaces. Counting their configs requires a scan of all configs.
 async fn listed(request: &ManageRequest) -> Result<Vec<ListedNamespace>, Trouble> {
     let caller = request.client.caller.clone();
     let listed = walk(&request.app, move |app, is_waited| {
@@ -30,7 +30,7 @@ pub(super) async fn list(request: &ManageRequest) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { rest(200, None, all) } else { success(all) })
 }
 
-/// The parameters. The administrators' routes have no check in front of them.
+/// Returns the parameters. The v3 admin routes skip the parameter check.
 fn checked(request: &ManageRequest) -> Result<Pairs<'_>, Trouble> {
     if request.dialect == Dialect::Admin { request.pairs() } else { request.checked() }
 }
@@ -51,7 +51,8 @@ pub(super) async fn get(request: &ManageRequest) -> Result<Response, Trouble> {
     Ok(if request.dialect == Dialect::V1 { bare(row) } else { success(row) })
 }
 
-/// Which one is asked for; `None` when v1 asks something else on the same path.
+/// Returns the requested namespace ID, or `None` for the v1 list and existence requests that share
+/// the path.
 fn named(request: &ManageRequest) -> Result<Option<String>, Trouble> {
     let pairs = checked(request)?;
     let is_v1 = request.dialect == Dialect::V1;
@@ -60,7 +61,7 @@ fn named(request: &ManageRequest) -> Result<Option<String>, Trouble> {
     }
     Ok(Some(match request.filled(&pairs, "namespaceId")? {
         Some(id) => id.trim().to_owned(),
-        // Blank is the public one.
+        // Blank means `public`.
         None if request.dialect == Dialect::V1
             || pairs.first("namespaceId").map_err(malformed)?.is_some() =>
         {
@@ -91,7 +92,7 @@ pub(super) fn exists(request: &ManageRequest) -> Result<Response, Trouble> {
     })
 }
 
-/// A namespace as somebody wants it.
+/// The parameters of a create or edit request.
 struct NamespaceForm {
     id: NamespaceId,
     name: String,
@@ -141,7 +142,7 @@ impl NamespaceForm {
     }
 }
 
-/// An id for a namespace whose maker named none: 128 random bits, written as a UUID is.
+/// Generates a namespace ID: 128 random bits in the format of a UUID.
 fn fresh_id() -> String {
     use std::hash::{BuildHasher, Hasher, RandomState};
     let word = || RandomState::new().build_hasher().finish();
@@ -150,7 +151,8 @@ fn fresh_id() -> String {
     [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-")
 }
 
-/// v1 knows `true` and `false` only, and why stands in a header; a failure to write is none of the two.
+/// Renders a result for v1, which returns only `true` or `false`. The reason for `false` is sent in
+/// a header. A failed write remains an error.
 fn in_v1(done: Result<(), Trouble>) -> Result<Response, Trouble> {
     match done {
         Ok(()) => Ok(bare(true)),
@@ -180,19 +182,21 @@ fn read_new(request: &ManageRequest) -> Result<NamespaceForm, Trouble> {
         Dialect::V2 | Dialect::Admin => "namespaceId",
     };
     if request.dialect == Dialect::V1 {
-        // An id under the name that v2 has for it would be ignored, and a random one made.
+        // An ID sent under the v2 parameter name would be ignored in favor of a random one, so
+        // require the v1 name.
         if request.filled(&pairs, "namespaceId")?.is_some() {
             request.sent(&pairs, name)?;
         }
         request.sent(&pairs, "namespaceName")?;
     }
     let id = request.filled(&pairs, name)?;
-    // The others find an id themselves.
+    // The other API versions generate an ID if none is sent.
     let is_required = matches!(request.dialect, Dialect::V2 | Dialect::Admin);
     if is_required && id.is_none() && pairs.first(name).map_err(malformed)?.is_none() {
         return Err(missing(name));
     }
-    // A longer one could be made, and no request could name it.
+    // A longer ID could be created, but the parameter check would reject every request that uses
+    // it.
     if let Some(Err(why)) = id.as_deref().filter(|_| !is_admin).map(|id| NAMESPACE.check(id)) {
         let is_v1 = request.dialect == Dialect::V1;
         return Err(if is_v1 { illegal(why) } else { check_failed(&why).into() });
@@ -229,7 +233,7 @@ pub(super) async fn edit(request: ManageRequest) -> Result<Response, Trouble> {
             request.client.caller.administers(id.as_str())?;
             let (node, deadline) = (&request.app.node, request.app.deadline());
             match namespace::edit(node, id, name, description, deadline).await {
-                // Nothing to change is no failure in the reference either.
+                // As in Nacos, editing a missing namespace succeeds.
                 Ok(_) | Err(Failure::Absent { .. }) => Ok(()),
                 Err(failure) => Err(failure.into()),
             }

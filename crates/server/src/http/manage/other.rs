@@ -1,5 +1,5 @@
-//! What an administrator may ask and what there is little of here: the caches, the log, the
-//! reference's database.
+//! Nacos operations routes with little or no equivalent in Quorate: local cache, log levels, ID
+//! generators and Derby.
 
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
@@ -17,7 +17,7 @@ struct LogLevelForm {
     log_level: String,
 }
 
-/// Level of a log: parameters, or for the core module of v2 and v3 a body in JSON.
+/// Sets a log level from parameters, or from the JSON body that the v2 and v3 core routes use.
 pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
     let LogLevelForm { log_name, log_level } = match serde_json::from_slice(&request.whole.bytes) {
         Ok(level) => level,
@@ -38,7 +38,8 @@ pub(super) fn set_log(request: &ManageRequest) -> Result<Response, Trouble> {
     })
 }
 
-/// Nobody makes ids of its own: a configuration's is made of its key, a record's of its revision.
+/// Returns an empty list of ID generators. A config's ID is derived from its key, and a history
+/// entry's from its revision.
 pub(super) fn ids(request: &ManageRequest) -> Response {
     match request.dialect {
         Dialect::V1 => rest(200, None, json!({})),
@@ -51,7 +52,8 @@ pub(super) fn health() -> Response {
     respond(StatusCode::OK, &JSON, "UP")
 }
 
-/// What a node serves is its state: there is no cache to fill.
+/// Reports success without doing anything, because a node serves its state directly and has no
+/// cache to refresh.
 pub(super) fn local_cache(request: &ManageRequest) -> Response {
     if request.dialect == Dialect::V1 {
         return respond(StatusCode::OK, &JSON, "200");
@@ -59,7 +61,7 @@ pub(super) fn local_cache(request: &ManageRequest) -> Response {
     success("Local cache updated from store successfully!")
 }
 
-/// There is no such database.
+/// Reports that the storage is not Derby.
 pub(super) fn derby(request: &ManageRequest) -> Result<Response, Trouble> {
     let is_query = request.head.method == Method::GET;
     if is_query {

@@ -1,21 +1,21 @@
-//! What can be asked of the administration, and in which generation. Paths and needs are in
+//! The config administration operations and their API versions. Paths and permissions are in
 //! [`table`](super::super::table).
 
 use super::super::envelope::Dialect;
 
-/// What can be asked.
+/// A config administration operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConfigOperation {
-    /// One configuration with all its fields.
+    /// Gets a config with all its fields.
     Detail,
-    /// Its content, as a client gets it.
+    /// Gets the content that the client should receive.
     Get,
     Publish,
     Remove,
     RemoveMany,
-    /// Its descriptive fields.
+    /// Gets a config's metadata.
     Catalog,
-    /// Other tags and another description.
+    /// Updates a config's tags and description.
     Describe,
     Search,
     Clone,
@@ -23,10 +23,10 @@ pub(crate) enum ConfigOperation {
     StopBeta,
     HistoryList,
     HistoryRecord,
-    /// A record beside what it became.
+    /// Gets a history entry together with the version that followed it.
     HistoryDetail,
     HistoryPrevious,
-    /// The configurations of a namespace.
+    /// Lists the configs of a namespace.
     HistoryConfigs,
     NamespaceList,
     NamespaceGet,
@@ -38,38 +38,38 @@ pub(crate) enum ConfigOperation {
     SetCapacity,
     LocalCache,
     SetLog,
-    /// The same by the names of another module.
+    /// Sets a log level through the core module's route.
     SetCoreLog,
-    /// Who makes ids of its own.
+    /// Lists the ID generators.
     Ids,
     Derby,
     Health,
     Import,
     Export,
-    /// With all descriptive fields.
+    /// Exports configs with all their metadata.
     ExportV2,
-    /// Who listens to a configuration.
+    /// Lists the listeners of a config.
     ListenersOfKey,
-    /// What clients of an address listen to.
+    /// Lists the configs that clients at an address listen to.
     ListenersOfIp,
-    /// What clients of an address say of themselves.
+    /// Queries the metrics of the clients at an address, on all nodes.
     ClientMetrics,
-    /// The same of this node's clients.
+    /// Queries the metrics of the clients at an address, on this node only.
     ClientMetricsHere,
-    /// This node's gRPC connections.
+    /// Lists this node's gRPC connections.
     Loader,
-    /// How many connections each node has.
+    /// Reports the number of connections of each node.
     LoaderCluster,
-    /// Sends clients of this node elsewhere until so many are left.
+    /// Redirects clients until this node has only the given number left.
     Reload,
-    /// Sends one client elsewhere.
+    /// Redirects one client.
     ReloadClient,
-    /// Sends clients away from nodes that have more than their share.
+    /// Redirects clients away from nodes that have more than the average.
     ReloadSmart,
 }
 
 impl ConfigOperation {
-    /// Whether it changes how the server itself behaves.
+    /// Returns whether the operation changes the server's own behavior.
     const fn is_of_server(self) -> bool {
         matches!(
             self,
@@ -83,20 +83,20 @@ impl ConfigOperation {
     }
 }
 
-/// What is asked, and in which generation.
+/// An operation and its API version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ConfigRoute {
     pub(crate) dialect: Dialect,
     pub(crate) operation: ConfigOperation,
-    /// Whether it changes anything, by what its row needs.
+    /// Whether the route changes anything, derived from its required permission.
     pub(crate) writes: bool,
 }
 
 impl ConfigRoute {
-    /// Whether only operators may ask it: what amounts to what clients of old generations can do
-    /// is left to all.
+    /// Returns whether the route is restricted to operators even when access control is off.
+    /// Operations that v1 and v2 clients can perform stay open.
     pub(super) const fn is_for_operators(self) -> bool {
-        // Nothing comes of writing out a cache that is not there.
+        // Refreshing the local cache has no effect.
         let writes = self.writes && !matches!(self.operation, ConfigOperation::LocalCache);
         self.operation.is_of_server() || (writes && self.dialect.is_v3())
     }

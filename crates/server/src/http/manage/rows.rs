@@ -1,4 +1,4 @@
-//! What answers are made of, property by property in the reference's order.
+//! JSON representations of configs, history entries and namespaces, with fields in Nacos's order.
 
 use quorate_core::key::GroupKey;
 use quorate_core::kind::config::ConfigDatum;
@@ -10,7 +10,7 @@ use crate::operations::namespace::ListedNamespace;
 use crate::operations::search::id_of;
 use crate::text::date::iso8601;
 
-/// `null` where there is nothing.
+/// Returns the string, or `null` if it is empty.
 fn filled(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { Value::from(text) }
 }
@@ -19,7 +19,7 @@ fn text(content: &[u8]) -> String {
     String::from_utf8_lossy(content).into_owned()
 }
 
-/// One configuration as v1 lists it.
+/// Renders a config for a v1 list.
 pub(super) fn listed_v1(key: &GroupKey, datum: &ConfigDatum, with_key: bool) -> Value {
     let detail = datum.detail();
     json!({
@@ -35,7 +35,7 @@ pub(super) fn listed_v1(key: &GroupKey, datum: &ConfigDatum, with_key: bool) -> 
     })
 }
 
-/// One configuration as v1 shows it.
+/// Renders a config for the v1 detail response.
 pub(super) fn detail_v1(key: &GroupKey, datum: &ConfigDatum) -> Value {
     let mut row = listed_v1(key, datum, true);
     if let (Some(row), Value::Object(more)) = (row.as_object_mut(), described(datum, false)) {
@@ -44,7 +44,8 @@ pub(super) fn detail_v1(key: &GroupKey, datum: &ConfigDatum) -> Value {
     row
 }
 
-/// The descriptive fields; with the type where they stand alone.
+/// Renders a config's metadata. `with_type` adds the type, for responses that contain only
+/// metadata.
 pub(super) fn described(datum: &ConfigDatum, with_type: bool) -> Value {
     let detail = datum.detail();
     let mut row = Map::new();
@@ -64,7 +65,7 @@ pub(super) fn described(datum: &ConfigDatum, with_type: bool) -> Value {
     Value::Object(row)
 }
 
-/// What all rows of the third generation begin with.
+/// Renders the fields that all v3 rows start with.
 fn basic(
     key: &GroupKey,
     id: &str,
@@ -85,7 +86,7 @@ fn basic(
     })
 }
 
-/// md5 and type of a formal content.
+/// Returns the MD5 and type of the formal content.
 fn content_of(datum: &ConfigDatum) -> (Option<String>, Option<&'static str>) {
     (Some(datum.md5().to_string()), Some(datum.content_type().as_str()))
 }
@@ -97,14 +98,14 @@ fn with(mut row: Value, more: Value) -> Value {
     row
 }
 
-/// One configuration as v3 lists it.
+/// Renders a config for a v3 list.
 pub(super) fn listed_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
     let detail = datum.detail();
     let row = basic(key, &id_of(key).to_string(), content_of(datum), &detail.app, (0, 0));
     let mut fields = Map::new();
     for (name, value) in row.as_object().into_iter().flatten() {
         fields.insert(name.clone(), value.clone());
-        // Release 3.2 has these two as well. The last field stays the last.
+        // Nacos 3.2 adds these two fields. Insert them here so that the last field stays last.
         if name == "md5" {
             fields.insert("desc".to_owned(), filled(&detail.description));
             fields.insert("configTags".to_owned(), filled(&detail.tags));
@@ -113,7 +114,7 @@ pub(super) fn listed_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
     Value::Object(fields)
 }
 
-/// One configuration as v3 shows it.
+/// Renders a config for the v3 detail response.
 pub(super) fn detail_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
     let detail = datum.detail();
     let modified = datum.modified().0;
@@ -130,13 +131,13 @@ pub(super) fn detail_v3(key: &GroupKey, datum: &ConfigDatum) -> Value {
         "configTags": filled(&detail.tags),
         }),
     );
-    // Not in the reference: a publish without them erases them, so whoever edits it must know them.
+    // Nacos omits these fields. A publish without them clears them, so editors need their values.
     let rest = [("use", &detail.used_for), ("effect", &detail.effect), ("schema", &detail.schema)];
     let rest = rest.into_iter().filter(|(_, value)| !value.is_empty());
     with(row, rest.map(|(name, value)| (name, value.as_str())).collect::<Value>())
 }
 
-/// One configuration of a namespace's list, which has neither content nor md5.
+/// Renders a config for a namespace's list, without content or MD5.
 pub(super) fn named_only(key: &GroupKey, datum: &ConfigDatum, is_v3: bool) -> Value {
     let app = datum.detail().app;
     let kind = datum.content_type().as_str();
@@ -157,7 +158,7 @@ pub(super) fn named_only(key: &GroupKey, datum: &ConfigDatum, is_v3: bool) -> Va
     })
 }
 
-/// The rule of a release as the reference stores it.
+/// Renders a gray release rule as Nacos stores it.
 fn rule_text(gray: &Gray) -> String {
     json!({
         "type": gray.rule.kind(),
@@ -175,7 +176,7 @@ fn addresses(gray: &Gray) -> &str {
     }
 }
 
-/// A beta release as v1 shows it.
+/// Renders a beta release for v1.
 pub(super) fn beta_v1(key: &GroupKey, gray: &Gray) -> Value {
     json!({
         "id": gray.create_revision.0.to_string(),
@@ -191,7 +192,7 @@ pub(super) fn beta_v1(key: &GroupKey, gray: &Gray) -> Value {
     })
 }
 
-/// A release as v3 shows it; the console adds the type of the formal content.
+/// Renders a gray release for v3. The console API adds the type of the formal content.
 pub(super) fn gray_v3(key: &GroupKey, gray: &Gray, kind: Option<&str>) -> Value {
     let id = gray.create_revision.0.to_string();
     let content = (Some(gray.md5.to_string()), kind);
@@ -210,8 +211,8 @@ pub(super) fn gray_v3(key: &GroupKey, gray: &Gray, kind: Option<&str>) -> Value 
     )
 }
 
-/// What a record knows besides the columns of the reference's table, and why it
-/// was written.
+/// Renders `extInfo`: the fields of a history entry that have no column in Nacos's table, and the
+/// cause of the change.
 fn extra(kept: &Kept, record: Option<&History>) -> String {
     let mut row = Map::new();
     let mut put = |name: &str, value: &str| {
@@ -262,10 +263,10 @@ fn of_kept(kept: &Kept) -> (String, String, &'static str) {
     }
 }
 
-/// The moment that the reference's embedded store has for all of them.
+/// The creation time that Nacos's embedded storage reports for every history entry.
 const CREATED: &str = "2010-05-05T00:00:00.000+00:00";
 
-/// A history record of v1 and v2; whole, or as it is listed.
+/// Renders a history entry for v1 and v2, either complete or as a list row.
 pub(super) fn history_v1(record: &History, is_whole: bool) -> Value {
     let (app, encrypted_data_key, publish_type) = of_kept(&record.kept);
     let whole = |value: String| if is_whole { Value::from(value) } else { Value::Null };
@@ -290,7 +291,7 @@ pub(super) fn history_v1(record: &History, is_whole: bool) -> Value {
     })
 }
 
-/// A history record of v3; whole, or as it is listed.
+/// Renders a history entry for v3, either complete or as a list row.
 pub(super) fn history_v3(record: &History, is_whole: bool) -> Value {
     let (app, encrypted_data_key, publish_type) = of_kept(&record.kept);
     let id = record.id.to_string();
@@ -322,7 +323,7 @@ pub(super) fn history_v3(record: &History, is_whole: bool) -> Value {
     )
 }
 
-/// A record beside what it became.
+/// Renders a history entry with the versions before and after the change.
 pub(super) fn history_beside(record: &History, made: Option<&Kept>) -> Value {
     use quorate_core::kind::history::Operation;
     let (app, _, publish_type) = of_kept(&record.kept);
@@ -367,7 +368,7 @@ pub(super) fn history_beside(record: &History, made: Option<&Kept>) -> Value {
     })
 }
 
-/// A namespace.
+/// Renders a namespace.
 pub(super) fn namespace(listed: &ListedNamespace) -> Value {
     json!({
         "namespace": listed.id,

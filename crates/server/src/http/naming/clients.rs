@@ -1,5 +1,5 @@
-//! Who publishes and who subscribed, by client and by service. Publishers are
-//! those of all nodes, subscribers those of the node that is asked.
+//! Handlers that list publishers and subscribers, by client and by service. Publishers come from
+//! all nodes; subscribers only from this node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::naming::subscribe::Subscriber;
 use crate::operations::naming::clients::{self, Publisher};
 use crate::operations::waited::IsWaited;
 
-/// How long other nodes may take to say who is connected there.
+/// Timeout for other nodes to report their connections.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// The subscriptions of this node.
+/// Returns all subscriptions on this node.
 fn subscriptions(request: &NamingRequest) -> Vec<(ServiceKey, Subscriber)> {
     let subscriptions = &request.app.naming.subscriptions;
     let all = subscriptions.services().into_iter();
@@ -38,7 +38,7 @@ pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Resp
     Ok(request.value(ids))
 }
 
-/// What is known of one client.
+/// The registrations and subscriptions of one client.
 struct ClientFacts {
     id: String,
     published: Vec<Publisher>,
@@ -97,7 +97,8 @@ pub(super) async fn get(request: &Arc<NamingRequest>) -> Result<Response, Troubl
     })))
 }
 
-/// A service in the words of a generation, with what a client has to do with it.
+/// Renders a service with the field names of the API version, followed by the client's fields in
+/// `more`.
 fn of_service(dialect: Dialect, key: &ServiceKey, more: [(&str, Value); 2]) -> Value {
     let (namespace, group) =
         if dialect == Dialect::V2 { ("namespace", "group") } else { ("namespaceId", "groupName") };
@@ -105,7 +106,7 @@ fn of_service(dialect: Dialect, key: &ServiceKey, more: [(&str, Value); 2]) -> V
     row.insert(namespace.to_owned(), key.namespace().into());
     row.insert(group.to_owned(), key.group().into());
     row.insert("serviceName".to_owned(), key.name().into());
-    // v2 leaves out what v3 writes as null.
+    // v2 omits the fields that v3 writes as null.
     let more = more.into_iter().filter(|(_, value)| dialect != Dialect::V2 || !value.is_null());
     row.extend(more.map(|(name, value)| (name.to_owned(), value)));
     row.into()
@@ -157,7 +158,7 @@ pub(super) fn subscribed(
     Ok(request.value(subscribed.iter().map(row).collect::<Vec<_>>()))
 }
 
-/// The address that somebody asks for; what is not named fits all.
+/// A service and an optional address filter. A missing IP or port matches all.
 struct PublisherFilter {
     key: Allowed<Read, ServiceKey>,
     ip: Option<String>,

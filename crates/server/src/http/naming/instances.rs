@@ -1,4 +1,4 @@
-//! Instances: registering, taking back, beats, and what operators say of them.
+//! Instance handlers: registration, deregistration, heartbeats and metadata overrides.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use crate::operations::naming::agreed::Overlay;
 use crate::operations::naming::instances::{self, BeatOutcome, MetadataEdit};
 use crate::parameters::naming as check;
 
-/// The service, the instance, and whether that is ephemeral.
+/// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
 
 fn named(request: &NamingRequest) -> Result<InstanceTarget, Trouble> {
@@ -39,7 +39,8 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, Troubl
     Ok(request.done())
 }
 
-/// A beat of v3 registers nothing: who is not known is told so, with status 200.
+/// Handles a v3 registration or heartbeat. A heartbeat never registers; an unknown instance gets an
+/// error code with HTTP 200.
 pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response, Trouble> {
     let heard = {
         let parameters = request.parameters()?;
@@ -60,7 +61,7 @@ pub(super) async fn register_or_beat(request: &NamingRequest) -> Result<Response
     }
 }
 
-/// Takes an instance back by where it is: nothing else of it is looked at.
+/// Deregisters an instance by IP, port and cluster. Other instance fields are ignored.
 pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, place, is_ephemeral) = {
         let parameters = request.parameters()?;
@@ -73,7 +74,7 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, Trou
     Ok(request.done())
 }
 
-/// Puts all of what operators say of an instance anew; it need not be registered.
+/// Replaces the whole override of an instance. The instance does not have to be registered.
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, instance, is_ephemeral) = named(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
@@ -83,7 +84,7 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble>
     Ok(request.done())
 }
 
-/// Puts what is sent, and keeps the rest.
+/// Updates the fields of the override that were sent, and keeps the rest.
 pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, (ip, port, cluster), weight, enabled, metadata) = {
         let parameters = request.parameters()?;
@@ -115,7 +116,8 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, Trouble> 
     Ok(request.done())
 }
 
-/// A beat: with a body it registers who is not known, without one it tells the client to.
+/// Handles a heartbeat. An unknown instance is registered if the `beat` parameter describes it;
+/// otherwise the response tells the client to register.
 pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
@@ -124,7 +126,7 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
     let switches = request.app.naming.switches();
     let (ip, port) = match &info {
         Some(BeatInfo { ip: Some(ip), port, .. }) => (Cow::Borrowed(ip.as_str()), *port),
-        // What it describes would be registered without an address.
+        // Require `ip`, or the instance would be registered without an address.
         Some(BeatInfo { port, .. }) => {
             let said = parameters.text("port")?.map(|said| check::port(&said));
             let port = said.transpose().map_err(Trouble::invalid)?.unwrap_or(*port);
@@ -150,7 +152,7 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, Trouble> {
     Ok(respond(StatusCode::OK, &PLAIN_JSON, body))
 }
 
-/// The instance that a beat describes.
+/// Builds the instance that a heartbeat describes.
 fn described(
     parameters: &Parameters<'_>,
     info: &BeatInfo,
@@ -185,7 +187,8 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, T
         MetadataEdit::Take
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    // Quirk "metadata resets": in v1 the first word on an instance gives it a weight of 1, and enables it.
+    // Quirk "metadata resets": in v1, the first override of an instance sets its weight to 1 and
+    // enables it.
     let unsaid: fn(&Instance) -> Overlay =
         if request.is_v1() { |_| Overlay::default() } else { Overlay::of };
     let edit = (edit, &metadata);

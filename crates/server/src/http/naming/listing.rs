@@ -1,4 +1,5 @@
-//! What clients read: the list of a service, one instance, addresses, names of services.
+//! Read handlers for clients: a service's instance list, a single instance, instance statuses and
+//! service names.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hyper::StatusCode;
@@ -22,7 +23,8 @@ use crate::text::pairs::decode;
 
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 
-/// The list of a service. Its body is shared by all who ask for the same: v1's answer is that body.
+/// Returns a service's instance list. Identical requests share one serialized body, which v1 sends
+/// as is.
 pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
@@ -31,11 +33,12 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     let healthy_only = parameters.strict_flag("healthyOnly", false)?;
     let naming = &request.app.naming;
     if request.asked.operation == NamingOperation::Hosts {
-        // Those who name none see the default cluster only; a blank name is all of them.
+        // Without the parameter, only the default cluster is listed. A blank value lists all
+        // clusters.
         let is_named = parameters.is_sent("clusterName");
         let unnamed = if is_named { "" } else { DEFAULT_CLUSTER };
         let clusters = clusters.as_deref().unwrap_or(unnamed).into();
-        // The reference reads the flag here, and does not go by it.
+        // Nacos parses `healthyOnly` on this route but ignores it.
         let filter = Filter { clusters, healthy_only: false };
         return Ok(enveloped(&naming.info(&key, InfoForm::Hosts, &filter)));
     }
@@ -50,8 +53,8 @@ pub(super) fn list(request: &NamingRequest) -> Result<Response, Trouble> {
     Ok(if is_v1 { respond(StatusCode::OK, &PLAIN_JSON, body) } else { enveloped(&body) })
 }
 
-/// Whether who asks looks at fields that only releases of 1.x had: the plugin for CoreDNS, and the
-/// first generation of the client for Go.
+/// Returns whether the client needs fields that only Nacos 1.x had. That applies to the CoreDNS
+/// plugin and the Go SDK v1.
 fn is_of_1x(request: &NamingRequest) -> bool {
     const GO: &str = "Nacos-Go-Client:v1";
     let agent = caller::header(&request.head.headers, &USER_AGENT);
@@ -60,7 +63,7 @@ fn is_of_1x(request: &NamingRequest) -> bool {
         || agent.is_some_and(|agent| agent.eq_ignore_ascii_case(GO))
 }
 
-/// A body that is written already, in the envelope of v2 and v3.
+/// Wraps serialized JSON in the v2 and v3 envelope.
 fn enveloped(data: &Bytes) -> Response {
     const BEFORE: &[u8] = b"{\"code\":0,\"message\":\"success\",\"data\":";
     let mut body = BytesMut::with_capacity(BEFORE.len() + data.len() + 1);
@@ -70,8 +73,8 @@ fn enveloped(data: &Bytes) -> Response {
     respond(StatusCode::OK, &PLAIN_JSON, body.freeze())
 }
 
-/// A client that asks for a list and names a port wants to be told there of changes.
-/// Who is not told asks again when what it has is as old as it may be.
+/// Subscribes a client to UDP pushes at the port that it sent with its list request. A client that
+/// gets no pushes polls again when its cache expires.
 fn subscribe_over_udp(
     request: &NamingRequest,
     parameters: &Parameters<'_>,
@@ -116,13 +119,13 @@ pub(super) fn detail(request: &NamingRequest) -> Result<Response, Trouble> {
     })))
 }
 
-/// Addresses of all instances, those that clients are not given among them.
+/// Lists the address and health of every instance, including those that clients do not receive.
 pub(super) fn statuses(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let named = if request.is_v1() {
         parameters.required("key", "String")?
     } else {
-        // v2 names it at the end of the path.
+        // v2 takes the key from the last path segment.
         let path = request.head.uri.path();
         let last = path.rsplit_once('/').map_or("", |(_, last)| last);
         decode(last.as_bytes()).map_err(malformed)?
@@ -136,7 +139,7 @@ pub(super) fn statuses(request: &NamingRequest) -> Result<Response, Trouble> {
     Ok(bare(json!({"ips": ips.collect::<Vec<_>>()})))
 }
 
-/// A page of the names of a group's services.
+/// Returns one page of the service names in a group.
 pub(super) fn names(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let (page, size) = if request.is_v1() {

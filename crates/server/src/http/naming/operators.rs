@@ -1,4 +1,4 @@
-//! How the server is and how it behaves: health, figures, switches.
+//! Naming routes for operators: health, metrics and switches.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, Trou
     Ok(request.done())
 }
 
-/// The ways to check instances, and what can be said of each.
+/// Lists the health checker types and their fields.
 pub(super) fn checkers(request: &NamingRequest) -> Response {
     request.value(json!({
         "TCP": {},
@@ -53,7 +53,7 @@ pub(super) fn checkers(request: &NamingRequest) -> Response {
     }))
 }
 
-/// Pushes to all clients of this node, of configurations among them.
+/// Reports this node's push counts, including config pushes.
 pub(super) fn push_state(request: &NamingRequest) -> Result<Response, Trouble> {
     let metrics = &request.app.metrics;
     let (succeed, total) = (metrics.pushes_acknowledged.get(), metrics.pushes_sent.get());
@@ -74,12 +74,13 @@ pub(super) fn switches(request: &NamingRequest) -> Response {
     request.value(&*request.app.naming.switches())
 }
 
-/// Changes a switch, at this node alone with `debug=true`. v2 and v3 call a wrong value a failure.
+/// Sets a switch, on this node only if `debug=true`. v2 and v3 report an invalid value as a server
+/// error.
 pub(super) async fn set_switch(request: &NamingRequest) -> Result<Response, Trouble> {
     let (entry, value, is_here) = {
         let parameters = request.parameters()?;
         let entry = parameters.required("entry", "String")?.into_owned();
-        // v1 takes an empty value, which some entries know.
+        // v1 accepts an empty value, which is meaningful for some switches.
         let value = match parameters.text("value")? {
             None if request.is_v1() && parameters.is_sent("value") => String::new(),
             _ => parameters.required("value", "String")?.into_owned(),
@@ -108,7 +109,7 @@ fn count(
     Ok((clients::count(node, is_waited), services::count(node, is_waited)))
 }
 
-/// Whether the server serves, and with `onlyStatus=false` how much there is.
+/// Returns the server status, plus counts and load if `onlyStatus=false`.
 pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, Trouble> {
     let switches = request.app.naming.switches();
     let status = switches.overridden_server_status.as_deref().unwrap_or("UP");
@@ -141,7 +142,7 @@ pub(super) async fn metrics(request: &Arc<NamingRequest>) -> Result<Response, Tr
     Ok(request.value(row))
 }
 
-/// Which node has the instance of an address; this one for an address that nobody has.
+/// Returns the node that owns the instance at an address, or this node if no node does.
 pub(super) fn responsible(request: &NamingRequest, _: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let (ip, port, _) = parameters.place()?;
@@ -162,13 +163,13 @@ pub(super) fn set_log(request: &NamingRequest) -> Result<Response, Trouble> {
     Ok(request.done())
 }
 
-/// The members, as releases before 2.0 listed them here.
+/// Lists the members in the format of Nacos 1.x.
 pub(super) fn members(request: &NamingRequest, name: &str) -> Response {
     bare(json!({name: members::list(&request.app.node.status())}))
 }
 
-/// What v1 answers while operators say that the server is not to be used. Their own
-/// routes are answered, so that it can be ended.
+/// Returns the v1 error if a switch overrides the server status or blocks the URL. Operator routes
+/// are exempt, so that the switch can be reset.
 pub(super) fn held_off(request: &NamingRequest) -> Option<Response> {
     if !request.is_v1() {
         return None;
@@ -195,7 +196,7 @@ pub(super) fn held_off(request: &NamingRequest) -> Option<Response> {
         "WRITE_ONLY" => is_read,
         "READ_ONLY" => !is_read,
         "DOWN" | "STARTING" | "PAUSED" => true,
-        // `UP`, and whatever is no status.
+        // `UP`, or an unknown status.
         _ => false,
     };
     let text = format!("server is {status}now, please try again later!");

@@ -1,5 +1,5 @@
-//! The parameters of a request about services: how each generation calls
-//! them, what they are when they are not sent, and how a missing or wrong one is refused.
+//! Parameters of naming requests: their names in each API version, their defaults, and the errors
+//! for missing or invalid values.
 
 use std::borrow::Cow;
 
@@ -18,19 +18,19 @@ use crate::text::pairs::Pairs;
 const PUBLIC: &str = "public";
 const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 
-/// Those of one request.
+/// The parameters of one request.
 pub(super) struct Parameters<'a> {
     request: &'a NamingRequest,
     pairs: Pairs<'a>,
 }
 
-/// What the reference's language says of a text that is no number.
+/// Returns Java's error message for a string that is not a number.
 fn no_number(text: &str) -> Trouble {
     Trouble::invalid(format!("For input string: \"{text}\""))
 }
 
 impl<'a> Parameters<'a> {
-    /// Takes them past the check in front of all operations. Blank ones pass it.
+    /// Runs the parameter check. Blank values pass.
     pub(super) fn checked(request: &'a NamingRequest, pairs: Pairs<'a>) -> Result<Self, Trouble> {
         let parameters = Self { request, pairs };
         let any = |names: &[&str]| parameters.pairs.first_filled(names).map_err(malformed);
@@ -45,8 +45,8 @@ impl<'a> Parameters<'a> {
             // Earlier releases stored addresses with control characters, which must stay removable.
             ip = ip.replace(char::is_control, "").into();
         }
-        // On lists this one may name several, and nothing is made of it. What is taken back has its name
-        // already, whoever gave it.
+        // On list routes `clusterName` may name several clusters and is not stored. Deregistration
+        // must accept any name that was registered.
         let is_free = request.asked.operation.names_clusters()
             || request.asked.operation == NamingOperation::Deregister;
         let cluster = if is_free { Cow::Borrowed("") } else { any(&["clusterName", "cluster"])? };
@@ -64,7 +64,7 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    /// A parameter without the white space around it; `None` when nothing is left or it was not sent.
+    /// Returns a trimmed parameter, or `None` if it is missing or blank.
     pub(super) fn text(&self, name: &str) -> Result<Option<Cow<'a, str>>, Trouble> {
         let value = self.pairs.first(name).map_err(malformed)?;
         let trimmed = value.map(|value| match value {
@@ -75,7 +75,7 @@ impl<'a> Parameters<'a> {
         Ok(trimmed.filter(|text| !text.is_empty()))
     }
 
-    /// The first of several that is there.
+    /// Returns the first of the given parameters that is present.
     fn any_text(&self, names: &[&str]) -> Result<Option<Cow<'a, str>>, Trouble> {
         for name in names {
             if let Some(text) = self.text(name)? {
@@ -85,7 +85,7 @@ impl<'a> Parameters<'a> {
         Ok(None)
     }
 
-    /// One that must be there. `kind` is its type in the words of v2.
+    /// Returns a required parameter. `kind` is the Java type that the v2 error message names.
     pub(super) fn required(&self, name: &str, kind: &str) -> Result<Cow<'a, str>, Trouble> {
         self.text(name)?.ok_or_else(|| self.missing(name, kind))
     }
@@ -98,7 +98,8 @@ impl<'a> Parameters<'a> {
         })
     }
 
-    /// v2 and v3 refuse what is no flag; v1 has two ways to read one, none of which does.
+    /// Parses a boolean. v2 and v3 reject invalid values. v1 never does, and uses one of two
+    /// parsers, given as `in_v1`.
     fn truth(&self, text: &str, in_v1: fn(&str) -> bool) -> Result<bool, Trouble> {
         if self.request.is_v1() {
             return Ok(in_v1(text));
@@ -106,24 +107,24 @@ impl<'a> Parameters<'a> {
         flag::parse(text).ok_or_else(|| Trouble::invalid(format!("Invalid boolean value [{text}]")))
     }
 
-    /// A flag that v1 reads as those of instances.
+    /// Parses a boolean, using the lenient v1 parser for instance flags.
     pub(super) fn flag(&self, names: &[&str], default: bool) -> Result<bool, Trouble> {
         let text = self.any_text(names)?;
         text.map_or(Ok(default), |text| self.truth(&text, texts::is_yes))
     }
 
-    /// A flag that is on with `true` only in v1.
+    /// Parses a boolean that v1 treats as true only for `true`.
     pub(super) fn strict_flag(&self, name: &str, default: bool) -> Result<bool, Trouble> {
         Ok(self.choice(name)?.unwrap_or(default))
     }
 
-    /// The same; `None` when it was not sent.
+    /// Like [`Self::strict_flag`], but returns `None` if the parameter is missing.
     pub(super) fn choice(&self, name: &str) -> Result<Option<bool>, Trouble> {
         let is_true = |text: &str| text.eq_ignore_ascii_case("true");
         self.text(name)?.map(|text| self.truth(&text, is_true)).transpose()
     }
 
-    /// A number.
+    /// Parses a number, or returns `default` if the parameter is missing.
     pub(super) fn number<T: std::str::FromStr>(
         &self,
         name: &str,
@@ -133,12 +134,12 @@ impl<'a> Parameters<'a> {
         text.parse().map_err(|_| no_number(&text))
     }
 
-    /// Whether it was sent, be it empty.
+    /// Returns whether the parameter is present, even if empty.
     pub(super) fn is_sent(&self, name: &str) -> bool {
         self.pairs.first(name).is_ok_and(|value| value.is_some())
     }
 
-    /// Number and size of a page. Old generations take what is no number for the first one.
+    /// Returns the page number and size. v1 and v2 use the default for an invalid value.
     pub(super) fn page(&self, default_size: usize) -> Result<(usize, usize), Trouble> {
         const LARGEST: usize = 1000;
         let number = |name, default| {
@@ -155,17 +156,18 @@ impl<'a> Parameters<'a> {
         Ok((number("pageNo", 1)?, number("pageSize", default_size)?.min(LARGEST)))
     }
 
-    /// The namespace; blank is the public one.
+    /// Returns the namespace. Blank means `public`.
     pub(super) fn namespace(&self) -> Result<Cow<'a, str>, Trouble> {
         Ok(self.text("namespaceId")?.unwrap_or(Cow::Borrowed(PUBLIC)))
     }
 
-    /// The group; blank is the default one.
+    /// Returns the group. Blank means `DEFAULT_GROUP`.
     pub(super) fn group(&self) -> Result<Cow<'a, str>, Trouble> {
         Ok(self.text("groupName")?.unwrap_or(Cow::Borrowed(DEFAULT_GROUP)))
     }
 
-    /// The service. A group in front of its name counts before the parameter, in all generations.
+    /// Returns the service key. In all API versions, a `group@@` prefix takes precedence over the
+    /// group parameter.
     pub(super) fn key(&self) -> Result<ServiceKey, Trouble> {
         let name = match self.text("dom")? {
             Some(name) => name,
@@ -182,7 +184,8 @@ impl<'a> Parameters<'a> {
             .map_err(|_| Trouble::invalid("Param 'serviceName' is illegal, serviceName is blank"))
     }
 
-    /// v1 finds this out before the routes do.
+    /// Returns the error for an invalid service name. In v1, Nacos detects this in a servlet
+    /// filter, before the route.
     fn misnamed(&self, why: &str) -> Trouble {
         if !self.request.is_v1() {
             return Trouble::invalid(why);
@@ -192,7 +195,7 @@ impl<'a> Parameters<'a> {
         Box::new(error_page(StatusCode::BAD_REQUEST, &message, path)).into()
     }
 
-    /// Metadata under this name.
+    /// Parses and validates the `metadata` parameter.
     pub(super) fn metadata(&self) -> Result<Metadata, Trouble> {
         let text = self.text("metadata")?.unwrap_or_default();
         let metadata =
@@ -207,7 +210,7 @@ impl<'a> Parameters<'a> {
         weight_of(&text).map(Some).ok_or_else(|| no_number(&text))
     }
 
-    /// Address, port and cluster of an instance.
+    /// Returns the IP, port and cluster of an instance.
     pub(super) fn place(&self) -> Result<(Cow<'a, str>, u16, Cow<'a, str>), Trouble> {
         let ip = self.required("ip", "String")?;
         let port = check::port(&self.required("port", "Integer")?).map_err(Trouble::invalid)?;
@@ -215,7 +218,7 @@ impl<'a> Parameters<'a> {
         Ok((ip, port, cluster.unwrap_or(Cow::Borrowed(DEFAULT_CLUSTER))))
     }
 
-    /// An instance as it is registered.
+    /// Builds the instance to register.
     pub(super) fn instance(&self) -> Result<Instance, Trouble> {
         let (ip, port, cluster) = self.place()?;
         Ok(Instance {
@@ -230,7 +233,7 @@ impl<'a> Parameters<'a> {
         })
     }
 
-    /// Whether an instance lives by signs of life.
+    /// Returns whether the instance is ephemeral, which means that heartbeats keep it alive.
     pub(super) fn is_ephemeral(&self) -> Result<bool, Trouble> {
         let default = self.request.app.naming.switches().default_instance_ephemeral;
         self.flag(&["ephemeral"], default)

@@ -1,47 +1,47 @@
-//! What can be asked of naming, and in which generation. Paths and needs are in
+//! The naming operations and their API versions. Paths and permissions are in
 //! [`table`](super::super::table).
 
 use super::super::envelope::Dialect;
 
-/// What can be asked.
+/// A naming operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NamingOperation {
     Register,
-    /// Of v3's clients: a parameter makes it a beat.
+    /// The v3 client route, which is a heartbeat if `heartBeat=true`.
     RegisterOrBeat,
     Deregister,
-    /// All that operators say of an instance.
+    /// Replaces the whole override of an instance.
     Update,
-    /// A part of it.
+    /// Updates part of an instance's override.
     Patch,
-    /// The instances of a service as clients read them.
+    /// Lists the instances of a service as clients see them.
     List,
-    /// The same without what is around them.
+    /// Like `List`, but returns only the array of instances.
     Hosts,
-    /// One instance.
+    /// Gets one instance.
     Detail,
     Beat,
     PutMetadata,
     TakeMetadata,
-    /// Addresses and whether they are healthy.
+    /// Lists instance addresses and their health.
     Statuses,
-    /// The instances of a service as they are.
+    /// Lists all instances of a service, including disabled and unhealthy ones.
     Instances,
     CreateService,
     RemoveService,
     UpdateService,
     Service,
-    /// A service as the console of old generations shows it.
+    /// Gets a service in the format of the v1 console.
     CatalogService,
-    /// The names of a group's services.
+    /// Lists the service names of a group.
     Names,
-    /// The names of all services whose name fits.
+    /// Lists the names of all services that match a pattern.
     AllNames,
-    /// The names of all services, as releases before 2.0 gave them.
+    /// Lists the names of all services in the format of Nacos 1.x.
     AllDomNames,
-    /// Services with how many instances they have.
+    /// Lists services with their instance counts.
     Services,
-    /// Who subscribed to a service.
+    /// Lists the subscribers of a service.
     Subscribers,
     SelectorTypes,
     SetCluster,
@@ -51,30 +51,31 @@ pub(crate) enum NamingOperation {
     PushState,
     Switches,
     SetSwitch,
-    /// How the server is.
+    /// Reports the server status and counts.
     Metrics,
-    /// Which node has the instance of an address.
+    /// Finds the node that owns the instance at an address.
     Responsible,
     SetLog,
     Members,
-    /// The same under another name.
+    /// Like `Members`, with a different response field.
     MemberStatus,
     Clients,
     Client,
-    /// What a client publishes.
+    /// Lists the instances that a client has registered.
     Published,
-    /// What a client subscribed to.
+    /// Lists the services that a client subscribes to.
     Subscribed,
-    /// Who publishes a service.
+    /// Lists the clients that have registered instances of a service.
     PublishersOf,
-    /// Which clients subscribed to a service.
+    /// Lists the clients that subscribe to a service.
     SubscribersOf,
-    /// A path of v1 that nobody knows.
+    /// An unknown v1 path.
     Unknown,
 }
 
 impl NamingOperation {
-    /// Whether clients leave it to operators: what is registered by hand, and how services are.
+    /// Returns whether operators, rather than applications, perform this operation: manual
+    /// registration, overrides and service settings.
     pub(in crate::http) const fn is_by_operators(self, dialect: Dialect) -> bool {
         matches!(
             self,
@@ -90,17 +91,17 @@ impl NamingOperation {
         ) || matches!(self, Self::Register | Self::Deregister) && dialect.is_v3()
     }
 
-    /// Whether it changes how the server itself behaves.
+    /// Returns whether the operation changes the server's own behavior.
     const fn is_of_server(self) -> bool {
         matches!(self, Self::SetSwitch | Self::SetLog)
     }
 
-    /// Whether its parameters may name several clusters.
+    /// Returns whether the parameters may name several clusters.
     pub(super) const fn names_clusters(self) -> bool {
         matches!(self, Self::List | Self::Hosts)
     }
 
-    /// Whether v1 says of a missing parameter what the reference's framework does.
+    /// Returns whether v1 reports a missing parameter with Spring's message.
     pub(super) const fn is_bound(self) -> bool {
         matches!(
             self,
@@ -116,17 +117,18 @@ impl NamingOperation {
     }
 }
 
-/// What is asked, and in which generation. The routes of v3's clients speak as v2 does.
+/// An operation and its API version. The v3 client routes use the v2 format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NamingRoute {
     pub(crate) dialect: Dialect,
     pub(crate) operation: NamingOperation,
-    /// Whether it changes anything, by what its row needs.
+    /// Whether the route changes anything, derived from its required permission.
     pub(crate) writes: bool,
 }
 
 impl NamingRoute {
-    /// Whether its answer is made of what all nodes know: one that started lately hears that first.
+    /// Returns whether the response depends on the instances of all nodes, so that a starting node
+    /// must synchronize first.
     pub(super) const fn reads_services(self) -> bool {
         let is_of_server = matches!(
             self.operation,
@@ -143,12 +145,14 @@ impl NamingRoute {
         !self.writes && !is_of_server
     }
 
-    /// Whether only operators may ask it: what clients of old generations can do is left to all.
+    /// Returns whether the route is restricted to operators even when access control is off.
+    /// Operations that v1 and v2 clients can perform stay open.
     pub(super) const fn is_for_operators(self) -> bool {
         self.operation.is_of_server() || (self.writes && self.dialect.is_v3())
     }
 
-    /// Whether the name of a service must come with its group: these routes of v2 were taken from v1.
+    /// Returns whether the service name must have the form `group@@name`. These v2 routes were
+    /// copied from v1.
     pub(super) fn wants_grouped(self) -> bool {
         self.dialect == Dialect::V2
             && matches!(self.operation, NamingOperation::Beat | NamingOperation::Patch)

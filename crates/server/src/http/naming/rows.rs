@@ -1,4 +1,4 @@
-//! How services and their parts are written in answers.
+//! JSON representations of services, clusters and instances.
 
 use quorate_core::naming::Instance;
 use serde::Serialize;
@@ -10,13 +10,13 @@ use crate::naming::subscribe::Subscriber;
 use crate::operations::Page;
 use crate::operations::naming::agreed::{Selector, Service};
 
-/// A page in the form of v3.
+/// One page of results in the v3 format.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PageOf {
     total_count: usize,
     page_number: usize,
-    /// The reference counts one more than there are when the last page is full.
+    /// As in Nacos, this is one too high when the last page is full.
     pages_available: usize,
     page_items: Vec<Value>,
 }
@@ -26,7 +26,7 @@ impl PageOf {
         Self::of_rows(page, page.items.iter().map(row).collect())
     }
 
-    /// With the rows of its items.
+    /// Builds a page from rows that are already rendered.
     pub(super) fn of_rows<T>(page: &Page<T>, page_items: Vec<Value>) -> Self {
         let Page { total, number, size, .. } = *page;
         let pages_available = if total == 0 { 0 } else { total / size.max(1) + 1 };
@@ -34,7 +34,8 @@ impl PageOf {
     }
 }
 
-/// What a name must hold: parts in this order, with anything between where `*` or `.*` stands.
+/// A name pattern: substrings that must occur in order. `*` and `.*` match any characters between
+/// them.
 #[derive(Debug)]
 pub(super) struct NamePattern(Vec<String>);
 
@@ -56,18 +57,19 @@ impl NamePattern {
     }
 }
 
-/// `ip:port`, or `ip` of one that is told over its connection.
+/// Returns `ip:port`, or only `ip` for a subscriber that gets pushes over its connection.
 pub(super) fn address(subscriber: &Subscriber) -> String {
     let Subscriber { ip, port, .. } = subscriber;
     if *port == 0 { ip.clone() } else { format!("{ip}:{port}") }
 }
 
-/// A share as its shortest text says it: as a wider number it would have more digits.
+/// Widens a ratio through its shortest decimal form. A plain cast to `f64` would add digits.
 fn share(number: f32) -> f64 {
     number.to_string().parse().unwrap_or_default()
 }
 
-/// The labels that a consumer and its provider must have alike: `CONSUMER.label.X = …`
+/// Returns the labels that a consumer and provider must share, from terms such as `CONSUMER.label.X
+/// = …`.
 fn labels(expression: &str) -> impl Iterator<Item = &str> {
     let terms = expression.split('&').filter_map(|term| term.split_once('='));
     terms.filter_map(|(consumer, _)| consumer.trim().strip_prefix("CONSUMER.label."))
@@ -84,7 +86,7 @@ fn selector(selector: &Selector) -> Value {
     }
 }
 
-/// Instances as all answers show them.
+/// Renders instances in the format that all responses share.
 pub(super) fn hosts<'a>(
     service: &Service,
     instances: impl IntoIterator<Item = &'a Instance>,
@@ -94,7 +96,7 @@ pub(super) fn hosts<'a>(
     instances.into_iter().map(host).collect()
 }
 
-/// What is said of a service, or would be.
+/// A service's settings, or their defaults.
 struct Parts {
     threshold: f64,
     selector: Value,
@@ -110,7 +112,7 @@ fn parts(service: &Service) -> Parts {
     }
 }
 
-/// A service in the words of each generation.
+/// Renders a service in the format of the API version.
 pub(super) fn service(service: &Service, dialect: Dialect) -> Value {
     let (key, is_ephemeral) = (&service.key, service.is_ephemeral);
     let Parts { threshold, selector, metadata } = parts(service);
@@ -162,7 +164,7 @@ fn cluster_of(service: &Service, name: &str, dialect: Dialect, hosts: Value) -> 
     row.into()
 }
 
-/// A service with its instances, by cluster. v1 writes it as v2 does.
+/// Renders a service with its instances, grouped by cluster. v1 uses the v2 format.
 pub(super) fn with_instances(it: &Service, dialect: Dialect) -> Value {
     let dialect = if dialect == Dialect::V1 { Dialect::V2 } else { dialect };
     let mut row = service(it, dialect);
@@ -177,7 +179,7 @@ pub(super) fn with_instances(it: &Service, dialect: Dialect) -> Value {
     row
 }
 
-/// A service with its clusters, in the words of v1's console.
+/// Renders a service and its clusters for the v1 console.
 pub(super) fn of_catalog(service: &Service) -> Value {
     let Parts { threshold, selector, metadata } = parts(service);
     let clusters = service.clusters().into_keys().map(|name| {
@@ -205,7 +207,7 @@ pub(super) fn of_catalog(service: &Service) -> Value {
     })
 }
 
-/// How many instances a service has, and whether they are well.
+/// Renders a service's instance counts, and whether its protection threshold is reached.
 pub(super) fn counts(service: &Service) -> Value {
     let all = service.instances.len();
     let healthy = service.instances.iter().filter(|it| it.healthy).count();

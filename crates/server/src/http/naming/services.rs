@@ -1,4 +1,5 @@
-//! Services: making, changing, removing, showing them; their clusters and who subscribed to them.
+//! Handlers that create, update, delete and list services, and manage their clusters and
+//! subscribers.
 
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ use crate::operations::naming::{NamingCode, NamingError, services};
 use crate::operations::waited::IsWaited;
 use crate::text::pairs::decode;
 
-/// How long other nodes may take to say who subscribed there.
+/// Timeout for other nodes to report their subscribers.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) async fn create(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, said) = {
         let parameters = request.parameters()?;
         let (protect_threshold, selector, metadata) = described(request, &parameters)?;
-        // v1 makes persistent services only.
+        // v1 creates only persistent services.
         let is_ephemeral = !request.is_v1() && parameters.flag(&["ephemeral"], false)?;
         let clusters = Default::default();
         let said =
@@ -37,13 +38,14 @@ pub(super) async fn create(request: &NamingRequest) -> Result<Response, Trouble>
     Ok(request.done())
 }
 
-/// What is said of a service; what is not sent becomes nothing.
+/// Parses a service's protection threshold, selector and metadata. Missing parameters reset the
+/// values.
 fn described(
     request: &NamingRequest,
     parameters: &Parameters<'_>,
 ) -> Result<(f32, Selector, Metadata), Trouble> {
     let text = parameters.text("selector")?.unwrap_or_default();
-    // v1 decodes this one once more.
+    // v1 decodes the selector a second time.
     let text = if request.is_v1() { decode(text.as_bytes()).unwrap_or_default() } else { text };
     let selector = if text.is_empty() {
         Selector::None
@@ -73,7 +75,7 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, Trouble>
     Ok(request.done())
 }
 
-/// What v3's console says of it.
+/// Returns the v3 console error for a missing service.
 fn no_service(key: &ServiceKey) -> NamingError {
     let (namespace, group, name) = (key.namespace(), key.group(), key.name());
     let text = format!(
@@ -99,7 +101,7 @@ pub(super) fn get(request: &NamingRequest) -> Result<Response, Trouble> {
     Ok(request.value(rows::service(&service, request.asked.dialect)))
 }
 
-/// A service as the console of old generations shows it.
+/// Gets a service in the format of the v1 console.
 pub(super) fn of_catalog(request: &NamingRequest) -> Result<Response, Trouble> {
     let key = request.allowed(&request.parameters()?)?;
     let node = &request.app.node;
@@ -119,7 +121,8 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Tro
         let checker = parameters.required("healthChecker", "String")?;
         let checker: Checker = serde_json::from_str(&checker)
             .map_err(|error| Trouble::invalid(format!("invalid healthChecker: {error}")))?;
-        // Its headers are sent to where instances are said to be.
+        // An HTTP checker sends its headers to any registered address, so it requires the
+        // administer permission.
         if matches!(checker, Checker::Http { .. }) {
             request.client.caller.administers(key.namespace())?;
         }
@@ -136,7 +139,7 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Tro
     Ok(request.done())
 }
 
-/// Who subscribed, at all nodes unless `aggregation=false`.
+/// Lists the subscribers on all nodes, or on this node if `aggregation=false`.
 pub(super) async fn subscribers(request: &NamingRequest) -> Result<Response, Trouble> {
     let (key, is_of_all, (page, size)) = {
         let parameters = request.parameters()?;
@@ -183,7 +186,7 @@ pub(super) fn selector_types(request: &NamingRequest) -> Response {
     if request.is_v1() { rest(200, None, types) } else { request.value(types) }
 }
 
-/// The names of services that fit, of one namespace or of all.
+/// Lists the names of matching services in one namespace or in all.
 pub(super) fn all_names(
     request: &NamingRequest,
     is_waited: &IsWaited,
@@ -200,11 +203,11 @@ pub(super) fn all_names(
             count += 1;
         }
     }
-    // The reference's own name of the member, by an accident that clients have come to read.
+    // Nacos got this field name by accident, and clients now depend on it.
     Ok(bare(json!({"META-INF/services": names, "count": count})))
 }
 
-/// The same as releases before 2.0 gave it: plain names.
+/// Lists all service names without their groups, in the format of Nacos 1.x.
 pub(super) fn all_dom_names(
     request: &NamingRequest,
     is_waited: &IsWaited,
@@ -217,7 +220,7 @@ pub(super) fn all_dom_names(
     Ok(bare(json!({"doms": names, "count": all.len()})))
 }
 
-/// Services with how many instances they have, or with the instances themselves.
+/// Lists services with their instance counts, or with their instances.
 pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let namespace = parameters.namespace()?;
@@ -252,7 +255,7 @@ pub(super) fn list(request: &NamingRequest, is_waited: &IsWaited) -> Result<Resp
     Ok(bare(if with_instances { Value::Array(rows) } else { answer }))
 }
 
-/// The instances of a service as they are: disabled and unhealthy ones among them.
+/// Lists the instances of a service, including disabled and unhealthy ones.
 pub(super) fn instances(request: &NamingRequest) -> Result<Response, Trouble> {
     let parameters = request.parameters()?;
     let key = request.allowed(&parameters)?;
@@ -269,7 +272,7 @@ pub(super) fn instances(request: &NamingRequest) -> Result<Response, Trouble> {
     let is_healthy = parameters.choice("healthyOnly")?;
     let is_enabled = parameters.choice("enabledOnly")?;
     let mut service = services::of_cluster(&request.app.node, &key, cluster.as_deref())?;
-    // In v3 the flag asks for healthy ones or for all; in v2 for those that are so or are not.
+    // In v3, `healthyOnly=false` returns all instances. In v2 it returns only unhealthy ones.
     let is_healthy = is_healthy.filter(|wanted| *wanted || dialect == Dialect::V2);
     service.instances.retain(|it| {
         is_healthy.is_none_or(|wanted| wanted == it.healthy)

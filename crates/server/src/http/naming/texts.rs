@@ -1,5 +1,5 @@
-//! Texts inside parameters of naming → values: booleans, metadata, beats, names with their groups.
-//! Whatever the text, reading it ends in a value or a refusal.
+//! Parsers for naming parameters: booleans, metadata, heartbeats and grouped service names. They
+//! return a value or an error for any input.
 
 use std::collections::HashMap;
 
@@ -12,12 +12,12 @@ use serde_json::{Map, Value};
 use crate::parameters::naming as check;
 use crate::text::fields::Fields;
 
-/// Most flags of an instance are read like this in v1, and not as [`flag`](crate::text::flag) does: `1` is false.
+/// Parses most v1 instance flags. Unlike in [`flag`](crate::text::flag), `1` is false.
 pub(super) fn is_yes(text: &str) -> bool {
     ["true", "y", "yes", "on", "t"].iter().any(|yes| text.eq_ignore_ascii_case(yes))
 }
 
-/// Texts by name out of JSON; `None` when a value is no text, number or flag.
+/// Converts a JSON object to metadata. Returns `None` if a value is an array or an object.
 fn of_map(map: &Map<String, Value>, raw: &HashMap<String, Box<RawValue>>) -> Option<Metadata> {
     let mut texts = Vec::with_capacity(map.len());
     for (name, value) in map {
@@ -27,7 +27,7 @@ fn of_map(map: &Map<String, Value>, raw: &HashMap<String, Box<RawValue>>) -> Opt
                 Value::Null => continue,
                 Value::String(text) => text.clone(),
                 Value::Bool(flag) => flag.to_string(),
-                // As it was written: a version 1.10 is not 1.1.
+                // Keep the original digits: version 1.10 is not 1.1.
                 Value::Number(_) => raw.get(name)?.get().to_owned(),
                 Value::Array(_) | Value::Object(_) => return None,
             },
@@ -36,25 +36,25 @@ fn of_map(map: &Map<String, Value>, raw: &HashMap<String, Box<RawValue>>) -> Opt
     Some(texts.iter().map(|(name, value)| (*name, value.as_str())).collect())
 }
 
-/// `name=value`, each there and with one sign between.
+/// Parses `name=value`, with a non-empty value and exactly one `=`.
 fn pair(part: &str) -> Option<(&str, &str)> {
     part.split_once('=').filter(|(_, value)| !value.is_empty() && !value.contains('='))
 }
 
-/// A port as JSON has it: a whole number may have its point, and zeros behind it.
+/// Parses a port from JSON, where an integer may have a fraction of zeros, as in `80.0`.
 fn port_in_json(text: &str) -> Result<u16, String> {
     let whole = text.split_once('.').filter(|(_, rest)| rest.bytes().all(|digit| digit == b'0'));
     check::port(whole.map_or(text, |(whole, _)| whole))
 }
 
-/// Address, port and cluster of instances that a list in JSON names.
+/// Parses the IP, port and cluster of each instance in a JSON array.
 pub(super) fn places(text: &str) -> Result<Vec<Place>, String> {
     if text.is_empty() {
         return Ok(Vec::new());
     }
     let invalid =
         || format!("invalid instances {text:?}: expected a JSON array of objects with ip and port");
-    // The reader wants an object around it.
+    // The parser requires an object at the top level.
     let json = Bytes::from(format!("{{\"instances\":{text}}}"));
     let fields = Fields::parse(&json).map_err(|_| invalid())?;
     let place = |fields: Fields| {
@@ -69,26 +69,26 @@ pub(super) fn places(text: &str) -> Result<Vec<Place>, String> {
     listed.into_iter().map(place).collect()
 }
 
-/// Metadata: a JSON object, or `name=value` separated by commas.
+/// Parses metadata from a JSON object or from comma-separated `name=value` pairs.
 pub(super) fn metadata(text: &str) -> Result<Metadata, String> {
     if text.trim().is_empty() {
         return Ok(Metadata::default());
     }
-    // Some clients write `null` when they have none.
+    // Some clients send `null` for empty metadata.
     if let (Ok(map), Ok(raw)) =
         (serde_json::from_str::<Option<_>>(text), serde_json::from_str::<Option<_>>(text))
         && let Some(metadata) = of_map(&map.unwrap_or_default(), &raw.unwrap_or_default())
     {
         return Ok(metadata);
     }
-    // As the reference's language splits: empty parts at the end do not count.
+    // Like Java's `split`, ignore trailing empty parts.
     let parts = text.trim_end_matches(',').split(',');
     let pairs: Option<Vec<_>> = parts.map(pair).collect();
     let pairs = pairs.ok_or_else(|| format!("metadata format incorrect:{text}"))?;
     Ok(pairs.into_iter().collect())
 }
 
-/// What a beat says of its instance. What is not read does not matter.
+/// The instance fields in a heartbeat. Unknown fields are ignored.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct BeatInfo {
     pub(super) ip: Option<String>,
@@ -99,8 +99,8 @@ pub(super) struct BeatInfo {
 }
 
 impl BeatInfo {
-    /// Reads the parameter `beat`, in which numbers and texts stand for each other; `None` when it is
-    /// blank.
+    /// Parses the `beat` parameter, accepting numbers and strings interchangeably. Returns `None`
+    /// if it is blank.
     pub(super) fn parse(text: &str) -> Result<Option<Self>, String> {
         if text.trim().is_empty() {
             return Ok(None);
@@ -114,14 +114,15 @@ impl BeatInfo {
             ip: fields.text("ip").map_err(invalid)?,
             port: port_in_json(&fields.text("port").map_err(invalid)?.unwrap_or_default())?,
             cluster: fields.text("cluster").map_err(invalid)?,
-            // A beat that names no weight registers an instance that gets no traffic.
+            // A heartbeat without a weight registers an instance with weight 0, which gets no
+            // traffic.
             weight: weight.and_then(|text| weight_of(&text)).unwrap_or_default(),
             metadata: metadata.iter().map(|(name, value)| (&**name, &**value)).collect(),
         }))
     }
 }
 
-/// Group and name out of `group@@name`; what follows a second `@@` does not count.
+/// Splits `group@@name`. Anything after a second `@@` is ignored.
 pub(super) fn grouped(text: &str) -> Result<(&str, &str), &'static str> {
     let format = "Param 'serviceName' is illegal, it should be format as 'groupName@@serviceName'";
     let mut parts = text.split("@@");

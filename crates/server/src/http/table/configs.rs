@@ -1,4 +1,4 @@
-//! Configurations and namespaces, as administrators and consoles ask for them. All are counted as `Other`.
+//! The admin and console routes for configs and namespaces. Their metric label is `Other`.
 
 use super::row::{
     ADMINISTER, Generation, KNOWN, OPEN, READ, ROWS, Row, WRITE, admin, console, read, table, write,

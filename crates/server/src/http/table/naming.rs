@@ -1,4 +1,4 @@
-//! Services and instances. All are counted as `Naming`.
+//! The routes for services and instances. Their metric label is `Naming`.
 
 use super::row::{Generation, OPEN, READ, ROWS, Row, WRITE, admin, console, read, table, write};
 use crate::access::Area;
@@ -20,7 +20,7 @@ macro_rules! naming {
     };
 }
 
-/// What nobody knows below naming's paths of v1 is answered in its way.
+/// The row for unknown paths below `/v1/ns`, which have their own error format.
 pub(super) static UNKNOWN: &[Row; 1] = naming! { GET Context "" V1 Unknown, OPEN; };
 
 pub(super) const TABLE: &[Row] = naming! {

@@ -1,4 +1,5 @@
-//! What clients read and write of single configurations, the cluster, and signs of life.
+//! The remaining routes: config clients, authentication, the cluster, health probes and Quorate's
+//! own API.
 
 use super::row::{KNOWN, OPEN, OWN, READ, ROWS, Row, WRITE, console, read, table, write};
 use crate::access::Area;
@@ -16,23 +17,23 @@ use crate::http::route::Route::*;
 use crate::http::users::{UsersOperation, UsersRoute};
 use crate::http::views::ViewRoute;
 
-/// Users in the forms of v1.
+/// Returns the handler of a v1 user operation.
 const fn v1(operation: UsersOperation) -> Route {
     Users(UsersRoute { dialect: Dialect::V1, operation })
 }
 
-/// The same in those of v3.
+/// Returns the handler of a v3 user operation.
 const fn v3(operation: UsersOperation) -> Route {
     Users(UsersRoute { dialect: Dialect::Admin, operation })
 }
 
-/// A known path with another method.
+/// The row for a known path with an unsupported method.
 pub(super) static WRONG_METHOD: &[Row; 1] = table! { GET Root "" Bare WrongMethod, OPEN; };
-/// Nothing is there.
+/// The row for an unknown path.
 pub(super) static UNKNOWN: &[Row; 1] = table! { GET Root "" Bare Unknown, OPEN; };
 
-// The first administrator is made by who is on the machine, which its handler looks at: there may be nobody yet
-// who could be asked for rights.
+// The routes that create the first administrator are `OPEN`, because no user may exist yet. Their
+// handler checks that the request is local.
 pub(super) const TABLE: &[Row] = table! {
     GET Context "" Bare Welcome, OPEN;
     GET Both "/actuator/health" Bare Liveness(ProbeForm::Spring), OPEN;

@@ -1,4 +1,4 @@
-//! A row of the table of routes, and the words in which rows are written.
+//! The row type of the route table, and the constants and macro that define rows.
 
 use hyper::Method;
 
@@ -8,64 +8,65 @@ use crate::http::gone::{Compatibility, Switch};
 use crate::http::route::Route;
 use crate::metrics::Operation;
 
-/// One thing that can be asked, with all that is decided before its handler runs.
+/// One route, with everything that is decided before its handler runs.
 #[derive(Debug)]
 pub(in crate::http) struct Row {
     pub(super) method: Method,
     pub(super) place: PathRoot,
-    /// `{name}` is one part of it, and `{*name}` all that is left.
+    /// `{name}` matches one segment, and `{*name}` the rest of the path.
     pub(super) path: &'static str,
-    /// A parameter and its value, by which a request means this row and not the plain one of its method and path.
-    /// Of several that fit the first counts.
+    /// A parameter and value that select this row instead of the plain row with the same method and
+    /// path. The first matching row wins.
     pub(super) selector: Option<(&'static str, &'static str)>,
     pub(super) generation: Generation,
-    /// Who answers.
+    /// The handler.
     pub(in crate::http) route: Route,
-    /// What its caller must be allowed, before a parameter is read.
+    /// The permission that is checked before any parameter is read.
     pub(in crate::http) need: Need,
-    /// The label under which its answers are counted.
+    /// The `operation` label of the request metrics.
     pub(in crate::http) counted: Operation,
-    /// The setting that switches it off.
+    /// The setting that can disable the route.
     pub(in crate::http) switch: Option<Switch>,
 }
 
 impl Row {
-    /// Whether a large answer is sent only where there is room for it. What was done is told, whatever room there
-    /// is.
+    /// Returns whether a large response needs a reservation in the memory budget. The result of a
+    /// change is always sent.
     pub(in crate::http) const fn needs_room(&self) -> bool {
         !self.route.is_sent_anyway() && !self.need.changes()
     }
 }
 
-/// Where a path begins.
+/// The prefix under which a path is served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PathRoot {
     /// Below the context path.
     Context,
-    /// There and below the root: the console has a port of its own in the reference, and probes need not
-    /// know the context.
+    /// Both below the context path and at the root. Nacos serves its console on a separate port,
+    /// and probes should not need the context path.
     Both,
-    /// This server's own.
+    /// At the root only, for Quorate's own routes.
     Root,
 }
 
-/// Which API a route belongs to.
+/// The API that a route belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Generation {
     V1,
     V2,
     V3Client,
-    /// With the routes of users, which speak alike.
+    /// Includes the v3 user routes, which use the same format.
     V3Admin,
     V3Console,
-    /// Of the reference, without a version in its path.
+    /// Nacos routes without a version in the path.
     Bare,
-    /// This server's own.
+    /// Quorate's own routes.
     Own,
 }
 
 impl Generation {
-    /// How it calls parameters and wraps answers. Asked while the table is compiled.
+    /// Returns the API version that determines parameter names and envelopes. Evaluated at compile
+    /// time.
     pub(super) const fn dialect(self) -> Dialect {
         match self {
             Self::V1 => Dialect::V1,
@@ -93,18 +94,21 @@ pub(super) const fn write(area: Area) -> Need {
     Need::Area(area, Action::Write)
 }
 
-/// It goes with `compatibility_console`. The text is what is recommended instead, or empty.
+/// Ties a route to `compatibility_console`. `instead` is the recommended replacement, or empty.
 pub(super) const fn console(instead: &'static str) -> Switch {
     (Compatibility::Console, instead)
 }
 
-/// The same for `compatibility_admin`.
+/// Ties a route to `compatibility_admin`. `instead` is the recommended replacement, or empty.
 pub(super) const fn admin(instead: &'static str) -> Switch {
     (Compatibility::Admin, instead)
 }
 
-/// Rows, one a line: `METHOD place "path" ["name" = "value"] generation route, need, switch => counted;`.
-/// Selector and switch may be left out, and so may the counting where it is `Other`; the need may not.
+/// Defines rows, one per line:
+/// `METHOD place "path" ["name" = "value"] generation route, need, switch => counted;`.
+///
+/// The selector, the switch and the metric label (default `Other`) are optional. The permission is
+/// required.
 macro_rules! table {
     (@optional) => { None };
     (@optional $given:expr) => { Some($given) };

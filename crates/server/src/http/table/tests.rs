@@ -1,4 +1,4 @@
-//! What holds for all rows, how they are found, and the list in docs/routes.md.
+//! Tests of the route table's invariants and lookup, and the generator of docs/routes.md.
 
 use hyper::Request;
 use hyper::header::CONTENT_TYPE;
@@ -80,7 +80,7 @@ fn shown(need: Need) -> String {
     }
 }
 
-/// What the list calls a generation, and the beginnings of its paths.
+/// Returns an API's name in docs/routes.md and its path prefixes.
 fn name_and_paths(generation: Generation) -> (&'static str, &'static [&'static str]) {
     match generation {
         Generation::V1 => ("v1", &["/v1/"]),
@@ -175,7 +175,7 @@ fn a_path_tells_its_methods() {
     }
 }
 
-/// No row hides behind another, and [`may_select`] lets each selector through.
+/// No row is shadowed by another, and [`may_select`] accepts every selector.
 #[test]
 fn each_row_is_found() {
     for row in rows() {
@@ -194,7 +194,7 @@ fn a_row_is_of_the_generation_that_its_path_says() {
     }
 }
 
-/// Else one generation would be a way round the rights of another.
+/// Otherwise one API version could bypass the permissions of another.
 #[test]
 fn an_operation_needs_the_same_on_each_of_its_paths() {
     let mut needs = HashMap::new();
@@ -212,7 +212,7 @@ fn an_operation_needs_the_same_on_each_of_its_paths() {
     }
 }
 
-/// A body is read after its caller was let in, and only those of v1's publish and remove are looked at.
+/// The body is read after authorization, and selects a row only for v1 publish and remove.
 #[test]
 fn what_a_body_selects_needs_what_the_plain_row_does() {
     let selected = rows().filter(|row| row.selector.is_some() && row.method != Method::GET);

@@ -1,8 +1,8 @@
 //! Long and short polls: `POST /nacos/v1/cs/configs/listener`.
 //!
-//! While a poll is held nothing of its request is alive: header values are slices of the
-//! connection's 8 KiB read buffer and would keep it. What reading needs lives in a box of its
-//! own, so that the future which waits is small.
+//! A waiting poll keeps nothing of its request, because header values are slices of the
+//! connection's 8 KiB read buffer and would keep it allocated. The parsing state is boxed
+//! separately, so that the waiting future stays small.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -38,43 +38,44 @@ static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-version");
 static PROBE: HeaderName = HeaderName::from_static("probe-modify-response");
 static PROBE_NEW: HeaderName = HeaderName::from_static("probe-modify-response-new");
 
-/// [`PolledKey::tag`] of a line without namespace: the answer has none either.
+/// [`PolledKey::tag`] of a line without a namespace. The response omits the namespace too.
 const UNNAMED: u8 = 0;
-/// [`PolledKey::tag`] of a line that named its namespace.
+/// [`PolledKey::tag`] of a line with a namespace.
 const NAMED: u8 = 1;
 
-/// Longest hold, whatever the client asks for.
+/// Maximum wait of a long poll, regardless of the client's timeout.
 const MAX_HOLD: Duration = Duration::from_hours(1);
 
-/// Clients from this version on are told nothing by a short poll.
+/// From this client version on, a short poll returns no changed keys.
 const SILENT_VERSION: u64 = 204;
 
-/// What a request says.
+/// A parsed poll request.
 #[derive(Debug, PartialEq, Eq)]
 struct PollForm {
     keys: Vec<PolledKey>,
-    /// The answer's part for keys that no configuration can have and that the client yet claims
-    /// to have: changed for ever.
+    /// The encoded response lines for invalid keys that the client sent an MD5 for. No config can
+    /// have such a key, so they always count as changed.
     impossible: String,
-    /// Distinct keys, those too that no configuration can have.
+    /// Number of distinct keys, including invalid ones.
     count: usize,
-    /// UTF-16 units of the decoded list.
+    /// Length of the decoded list in UTF-16 code units.
     length: usize,
-    /// The timeout header as it was sent; `None` for a short poll.
+    /// The raw timeout header, or `None` for a short poll.
     timeout: Option<String>,
     no_hang_up: bool,
-    /// Of `Client-Version`, for short polls.
+    /// The parsed `Client-Version` header, used for short polls.
     version: u64,
 }
 
-/// What comes after reading.
+/// The next step after parsing a poll.
 enum Next {
     Answer(Box<Response>),
     Hold(HeldPoll),
     Deny,
 }
 
-/// Long-polls or short-polls. Reads, answers what can be answered, holds the rest.
+/// Handles a long or short poll. Responds immediately if possible, and otherwise waits for a
+/// change.
 pub(crate) fn listen<B>(
     app: App,
     client: Client,
@@ -159,8 +160,8 @@ fn invalid_probe() -> Refused {
     invalid("invalid probeModify")
 }
 
-/// The parameter check, which sees all lines before it judges one and whose own complaint about
-/// their form ends on the error page.
+/// Runs the parameter check. As in Nacos, it parses all lines before validating any, and reports a
+/// syntax error as an error page.
 fn check_lines(text: &str, path: &str) -> Result<(), Refused> {
     if long_poll::checked_lines(text).any(|line| line.is_err()) {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -172,7 +173,7 @@ fn check_lines(text: &str, path: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-/// The keys, the last line of each winning, at most `limit` of them.
+/// Parses at most `limit` keys. If a key appears more than once, its last line wins.
 fn keys(text: &str, limit: usize) -> Result<(Vec<PolledKey>, String, usize), Refused> {
     let mut keys: Vec<PolledKey> = Vec::new();
     let mut places: HashMap<GroupKey, usize> = HashMap::new();
@@ -209,20 +210,20 @@ fn key(line: &ListenLine<'_>) -> Option<GroupKey> {
     GroupKey::parse(line.tenant, line.group, line.data_id).ok()
 }
 
-/// `2.0.3` is 203; parts that are no number do not count.
+/// Converts a version to a number: `2.0.3` is 203. Non-numeric parts are ignored.
 fn version(text: &str) -> u64 {
     let is_number = |part: &&str| part.bytes().all(|byte| byte.is_ascii_digit());
     let parts = text.split('.').filter(is_number).filter_map(|part| part.parse::<u64>().ok());
     parts.fold(0, |sum, part| sum.saturating_mul(10).saturating_add(part))
 }
 
-/// A poll's line in the client log, begun.
+/// The pending client log line of a poll.
 struct PollLogLine {
     line: PollLine,
     start: Instant,
 }
 
-/// Answers, or says that the poll is to be held.
+/// Compares the keys, and either responds or registers the poll to wait.
 fn decide(
     app: &App,
     caller: &Caller,
@@ -250,7 +251,7 @@ fn decide(
     let instant = |changed: &[PolledKey], impossible: String| {
         app.metrics.polled(PollAnswer::Instant);
         if let Some(arrived) = &arrived {
-            // Those that no configuration can have are changed too, each with one line end.
+            // Invalid keys count as changed too, and each has one line terminator.
             let impossible = impossible.matches("%01").count();
             arrived.line.instant(arrived.start.elapsed(), changed.len() + impossible);
         }
@@ -277,7 +278,8 @@ fn decide(
         RegisteredPoll::Full => Next::Deny,
         RegisteredPoll::Closed => empty_now(PollAnswer::Closed),
         RegisteredPoll::Same(poll) => {
-            // Read as late as the reference does: a wrong number only matters to who is held.
+            // Parse the timeout as late as Nacos does: an invalid value is an error only if the
+            // poll has to wait.
             let Ok(asked_ms) = timeout.parse::<i64>() else {
                 return Next::Answer(invalid(&format!("For input string: \"{timeout}\"")));
             };
@@ -296,7 +298,7 @@ fn hold_fixed(
     interval: Duration,
     arrived: Option<Box<PollLogLine>>,
 ) -> Next {
-    // Held under no key: changes do not matter until the interval is over.
+    // Register without keys, because changes are ignored until the interval ends.
     let none = Allowed::by_server(Vec::new());
     match listen::register(app.node.polls(), app.node.store(), none, &Labels::default()) {
         RegisteredPoll::Same(poll) => {
@@ -313,14 +315,14 @@ fn hold_fixed(
     }
 }
 
-/// What is compared when a fixed interval is over.
+/// The state to compare when a fixed polling interval ends.
 struct Fixed {
     keys: Allowed<Read, Vec<PolledKey>>,
     impossible: String,
     labels: Labels,
 }
 
-/// A held poll.
+/// A waiting long poll.
 struct HeldPoll {
     poll: Poll,
     deadline: Instant,
@@ -333,7 +335,7 @@ impl HeldPoll {
     async fn wait(self, app: &App) -> Response {
         let Self { poll, deadline, fixed, arrived, caller } = self;
         match poll.wait(deadline).await {
-            // It may not any more: the next poll says so.
+            // The caller has lost read permission. The next poll returns the denial.
             PollEnd::Changed { change, .. } if !app.access.still_sees(&caller, &change.key) => {
                 app.metrics.polled(PollAnswer::InAdvance);
                 unchanged(app)
@@ -387,7 +389,8 @@ fn write_key(key: &GroupKey, tag: u8, into: &mut String) {
     write_changed(key.data_id(), key.group(), tenant, into);
 }
 
-/// One changed key: its bytes are made once for all who wait for it in the same form.
+/// Returns one changed key. The body is rendered once for all polls that wait for the key in the
+/// same form.
 fn in_advance(app: &App, change: &Announcement, tag: u8) -> Response {
     let body = change.rendered(usize::from(tag), |key| {
         let mut text = String::new();
@@ -398,7 +401,7 @@ fn in_advance(app: &App, change: &Announcement, tag: u8) -> Response {
     answer(app, body)
 }
 
-/// All changed keys.
+/// Returns all changed keys.
 fn changed_keys(app: &App, changed: &[PolledKey], impossible: String) -> Response {
     let mut text = impossible;
     for PolledKey { key, md5: _, tag } in changed {
@@ -415,14 +418,15 @@ fn answer(app: &App, body: impl Into<Bytes>) -> Response {
     response
 }
 
-/// Nothing to tell: no body, and none of the cache headers.
+/// Returns the response for "no change", which has no body and no cache headers.
 fn unchanged(app: &App) -> Response {
     let mut response = respond(StatusCode::OK, &JSON, Bytes::new());
     stamp(response.headers_mut(), app.node.store().revision());
     response
 }
 
-/// A short poll: old clients read headers, newer ones are told nothing.
+/// Responds to a short poll. Old clients get the changed keys in headers, and newer clients get
+/// nothing.
 fn short(app: &App, changed: &[&PolledKey], impossible: String, version: u64) -> Response {
     let mut response = answer(app, Bytes::new());
     if version < SILENT_VERSION {
@@ -437,8 +441,8 @@ fn short(app: &App, changed: &[&PolledKey], impossible: String, version: u64) ->
     response
 }
 
-/// As many polls are held as may be: the reference's connection control answers late, so that
-/// the client does not come back at once.
+/// Rejects a poll at the limit. Like Nacos's connection control, it responds after a delay so that
+/// the client does not retry immediately.
 async fn deny(app: App) -> Response {
     let random = RandomState::new().build_hasher().finish() % 2000;
     sleep(Duration::from_millis(1000 + random)).await;

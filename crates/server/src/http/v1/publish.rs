@@ -1,4 +1,5 @@
-//! Publish: query and form → request, and the answers `true`, `false` or a text.
+//! The v1 publish handler. It parses the query and form, and responds with `true`, `false` or an
+//! error message.
 
 use std::borrow::Cow;
 use std::time::Instant;
@@ -22,7 +23,7 @@ use crate::operations::config::{self, PublishRequest};
 use crate::operations::dry_run;
 use crate::text::pairs::{Form, Pairs};
 
-/// What a publish request says, and the namespace as it was written.
+/// A parsed publish request, and the namespace as the client sent it.
 pub(super) struct PublishForm {
     pub(super) request: PublishRequest,
     pub(super) tenant: String,
@@ -33,7 +34,7 @@ pub(super) struct PublishForm {
 pub(crate) async fn publish(app: App, client: Client, head: Parts, whole: Whole) -> Response {
     let start = Instant::now();
     let requester = caller::app(&head.headers).map(str::to_owned);
-    // The body is dropped once it is read, its share of the budget when the answer is there.
+    // The body is dropped after parsing, but its reservation is held until the publish completes.
     let large = whole.bytes.len() > body::LARGE_BYTES;
     let decoded = body::off_thread(large, move || {
         let form = body::form(&head.headers, &whole.bytes);
@@ -110,8 +111,8 @@ pub(super) fn read(
     Ok(PublishForm { request, tenant: tenant.into_owned(), options })
 }
 
-/// An allocation of the content's own and of exactly its size: a slice of the body would pin the
-/// receive buffer for as long as the log and the store keep it.
+/// Copies the content into an allocation of its exact size. A slice of the body would pin the
+/// receive buffer for as long as the log and the store keep the content.
 fn own(content: Cow<'_, str>) -> Bytes {
     Bytes::from(content.into_owned().into_bytes().into_boxed_slice())
 }

@@ -1,4 +1,4 @@
-//! Reading of requests and the answer of a get, without a node. What needs one is in
+//! Tests of request parsing and of the get response. Tests that need a node are in
 //! `tests/conformance`.
 
 use bytes::Bytes;
@@ -198,7 +198,7 @@ mod publishing {
             panic!("valid")
         };
         assert_eq!((request.content_type, request.expected), (ContentType::Text, None));
-        // A type that there is not is none.
+        // An unknown type is treated as missing.
         assert_eq!(request.describe, Describe { keeps_type: true, ..Describe::default() });
         assert_eq!(request.writer.ip, "127.0.0.1");
     }

@@ -1,4 +1,5 @@
-//! Reading of polls, and how small a held one is. What needs a node is in `tests/conformance`.
+//! Tests of poll parsing and of the size of a waiting poll. Tests that need a node are in
+//! `tests/conformance`.
 
 use http_body_util::Full;
 

@@ -1,4 +1,4 @@
-//! Who listens to a configuration.
+//! Lists the listeners of a config.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::access::Caller;
 use crate::app::App;
 use crate::operations::clients::{self, ListeningClient};
 
-/// Clients of an answer: unless told otherwise, and at most.
+/// Default and maximum number of clients per response.
 const CLIENTS: (usize, usize) = (1000, 10_000);
 
 pub(super) async fn answer(

@@ -1,4 +1,4 @@
-//! The list of configurations.
+//! Lists configs with filtering, sorting and pagination.
 
 use serde_json::{Value as Json, json};
 
@@ -9,7 +9,7 @@ use crate::app::App;
 use crate::operations::catalog::{self, CatalogCursor, CatalogFilter, CatalogRow, Sort, Value};
 use crate::operations::search::{Filter, TextMatcher, Within, id_of};
 
-/// Rows of an answer: unless told otherwise, and at most.
+/// Default and maximum number of rows per response.
 pub(super) const ROWS: (usize, usize) = (100, 1000);
 
 pub(super) async fn answer(
@@ -43,7 +43,7 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
     let sort = parameters.choice("sort", words)?;
     let orders = [("asc", false), ("desc", true)];
     let is_descending = match sort {
-        // The newest first.
+        // The default is newest first.
         Sort::Time => parameters.choice("order", [("desc", true), ("asc", false)])?,
         Sort::Name | Sort::DataId | Sort::User => parameters.choice("order", orders)?,
     };
@@ -60,7 +60,8 @@ fn read(parameters: &ViewParameters<'_>) -> Result<CatalogFilter, Refused> {
     })
 }
 
-/// A place as `next` has it: a writer's name may hold anything, so it comes last.
+/// Encodes a cursor for `next`. The sort value comes last, because an author's name may contain the
+/// separator.
 fn written(place: &CatalogCursor) -> String {
     let key = place_of(&place.key);
     match &place.value {

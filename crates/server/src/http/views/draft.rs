@@ -1,4 +1,4 @@
-//! Whether a draft can be read as its type.
+//! Checks that draft content is well-formed for its config type.
 
 use quorate_core::content::ContentType;
 use serde::Deserialize;

@@ -1,5 +1,5 @@
-//! News: a request that is held until there are some. While it waits nothing of it is alive but who asks and
-//! what was heard, and it counts as a long poll without keys.
+//! The event long poll. A waiting request keeps only its caller and cursor in memory, and counts as
+//! a long poll without keys.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,10 +20,11 @@ use crate::access::Caller;
 use crate::app::App;
 use crate::operations::news::{LOOK_EVERY, NewsCursor, StaleList, UnheardNews};
 
-/// How long a request is held, in milliseconds: unless told otherwise, and at most.
+/// Default and maximum wait, in milliseconds.
 const HELD_MS: (usize, usize) = (30_000, 60_000);
 
-/// Answers one request: its head is read here and goes.
+/// Handles an event poll. The request is parsed here, so that the returned future does not keep its
+/// headers.
 pub(crate) fn answer(
     app: App,
     caller: Caller,
@@ -70,7 +71,7 @@ async fn wait(
     let mut end = pin!(poll.wait(deadline));
     let news = &app.naming.news;
     let mut newest = news.subscribe();
-    // Who asks again at once is answered no more often than this.
+    // Limits the response rate for clients that poll again immediately.
     sleep(LOOK_EVERY).await;
     loop {
         newest.mark_unchanged();
@@ -83,7 +84,7 @@ async fn wait(
         if !told.is_empty() {
             return Ok(told);
         }
-        // What the caller may not know was passed over.
+        // Advance past the events that the caller may not see.
         heard = told.heard;
         tokio::select! {
             _ = &mut end => return Ok(told),
@@ -92,7 +93,7 @@ async fn wait(
     }
 }
 
-/// As `next` has it.
+/// Encodes a cursor for `next`.
 fn written(heard: &NewsCursor) -> String {
     let NewsCursor { cluster, revision: Revision(revision), number, by: SetId { node, epoch } } =
         heard;
@@ -105,7 +106,7 @@ fn heard_of(text: &str) -> Option<NewsCursor> {
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
     let (revision, number, node, epoch, cluster) = match parts[..] {
         [revision, number, node, epoch, cluster] => (revision, number, node, epoch, cluster),
-        // A node of an earlier release does not say which cluster: all is told anew.
+        // Cursors from older releases have no cluster ID, so the client has to reload everything.
         [revision, number, node, epoch] => (revision, number, node, epoch, 0),
         _ => return None,
     };

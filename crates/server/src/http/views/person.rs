@@ -1,4 +1,4 @@
-//! Who asks and what that one may do, and how much there is for it.
+//! The caller's identity and permissions, and counts of the resources that the caller can read.
 
 use hyper::http::request::Parts;
 use serde_json::{Map, Value, json};
@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::operations::counts::{self, Counts, OfNamespace};
 use crate::operations::namespace;
 
-/// The letters of what may be done.
+/// Returns the permitted actions as permission letters.
 fn letters(may: impl Fn(Action) -> bool) -> String {
     let all = [Action::Read, Action::Write, Action::Administer];
     all.into_iter().filter(|action| may(*action)).map(Action::letter).collect()
@@ -29,7 +29,8 @@ pub(super) fn answer(
         Stance::Observing => "observe",
         Stance::Enforcing => "enforce",
     };
-    // Where rights do not count, everybody sees how the cluster is; who is on the machine of a node changes it.
+    // Unless access control is enforced, anyone can read the cluster state, and only local callers
+    // can change it.
     let is_here =
         caller::is_local(&head.headers, *peer) && caller::names_this_machine(&head.headers);
     let is_for_all = |area, action| {
@@ -62,7 +63,7 @@ fn may(who: &Caller, key: &impl Resource) -> String {
     letters(|action| who.can(key, action))
 }
 
-/// What may be done to the key that is asked about, if there is one.
+/// Returns the permitted actions on the config or service in the request, if it names one.
 fn of_key(who: &Caller, parameters: &ViewParameters<'_>) -> Result<Option<String>, Refused> {
     if let Some(key) = parameters.service()? {
         return Ok(Some(may(who, &key)));

@@ -1,4 +1,4 @@
-//! A text in names and contents.
+//! Searches data IDs and config content.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::access::Caller;
 use crate::app::App;
 use crate::operations::lines::{self, LineMatch, LineQuery, MatchedLine, Needle};
 
-/// Matches of an answer, and of one configuration: unless told otherwise, and at most.
+/// Default and maximum number of matches per response. `LINES` holds the same limits per config.
 const MATCHES: (usize, usize) = (100, 500);
 const LINES: (usize, usize) = (5, 100);
 

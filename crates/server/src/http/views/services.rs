@@ -1,4 +1,4 @@
-//! Services, their instances, and who subscribed to them.
+//! Lists services, instances and subscribers, and updates instances.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::operations::naming::found::{self, ServiceFilter, ServiceSummary};
 use crate::operations::naming::several::{self, InstanceUpdate};
 use crate::parameters::naming as check;
 
-/// How long other nodes may take to say who subscribed there.
+/// Timeout for other nodes to report their subscribers.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Instances that are changed at once.
+/// Maximum number of instances in one update.
 const MOST_CHANGED: usize = 1000;
 
-/// A part of a list, with its rows under their name.
+/// Renders one page of a list, with the rows in the field `name`.
 fn part<T>(name: &str, part: ListPart<T>, row: impl Fn(T) -> Value) -> Value {
     let ListPart { total, items, next } = part;
     let rows: Vec<Value> = items.into_iter().map(row).collect();
@@ -81,7 +81,7 @@ pub(super) async fn answer(
     }))
 }
 
-/// The service that is asked about, if the caller may read it.
+/// Returns the key of the requested service, authorized for reading.
 fn asked(
     caller: &Caller,
     parameters: &ViewParameters<'_>,
@@ -165,7 +165,8 @@ pub(super) async fn change(app: &App, caller: &Caller, bytes: &[u8]) -> Result<V
     let some = metadata.iter().filter_map(|(name, text)| Some((&**name, text.as_deref()?)));
     let none = metadata.iter().filter(|(_, text)| text.is_none()).map(|(name, _)| (&**name, ""));
     let (put, taken): (Metadata, Metadata) = (some.collect(), none.collect());
-    // Whatever a client could register can be put right here.
+    // Use the larger gRPC limit, so that any metadata that a client can register can also be
+    // overridden.
     let most = app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
     check::metadata(&put, most).map_err(|why| bad(&why))?;
     let wanted = InstanceUpdate { weight, enabled: is_enabled, put, taken };

@@ -1,8 +1,8 @@
-//! The gRPC front-end for clients from 2.0 on: accepts connections, gives each an identity, and
-//! leads their two methods to [`unary`] and [`stream`].
+//! The gRPC server for Nacos 2.0 and later clients. It accepts connections, assigns each an ID, and
+//! routes the two RPC methods to [`unary`] and [`stream`].
 //!
-//! An identity belongs to a TCP connection: every stream of it shares what the first setup
-//! registered, and all goes when it ends. [`serving`] drives one, over [`http2`].
+//! Client state belongs to the TCP connection: all its streams share the first setup, and the state
+//! is removed when the connection closes. [`serving`] drives one connection over [`http2`].
 
 mod clients;
 mod config;
@@ -44,40 +44,42 @@ use self::serving::Serving;
 use crate::app::App;
 use crate::tls::{Arrival, Protocol};
 
-/// How often all connections are looked at.
+/// Interval of the maintenance pass over all connections.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Between two changes that a client is told again: by then it has acted on the first.
+/// Delay between two repeated notifications to a client, so that it can act on the first.
 const TELL_AGAIN_EVERY: Duration = Duration::from_millis(50);
-/// Without a setup for so long a connection has no business here.
+/// Timeout for a new connection to send its setup request.
 const SETUP_LIMIT: Duration = Duration::from_secs(60);
-/// How long a client may do nothing that needs rights while few connections are left.
+/// Near the connection limit, the time after which a connection without any authorized request is
+/// closed.
 const CROWD_LIMIT: Duration = Duration::from_secs(10);
-/// For a message to come whole, and between two parts of an answer that a client takes.
+/// Timeout for receiving a complete message, and for a client to make progress reading a response.
 const MESSAGE_LIMIT: Duration = Duration::from_secs(60);
 
-/// What all connections share.
+/// A handle to the state shared by all connections.
 #[derive(Clone)]
 pub(crate) struct Server(Arc<GrpcState>);
 
-/// How many connections there may be.
+/// The limits on gRPC connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ConnectionLimits {
-    /// In all.
+    /// The limit for the node.
     pub(crate) connections: usize,
-    /// Of clients that name the same address in their setup.
+    /// The limit per client IP, as reported in the setup request.
     pub(crate) per_ip: usize,
 }
 
-/// See [`Server`].
+/// The state behind [`Server`].
 pub(crate) struct GrpcState {
     app: App,
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
-    /// Written under the lock of the connections: all end, and those that are still to enter.
+    /// Set under the `connections` lock at shutdown, so that connections added later are closed
+    /// too.
     is_stopping: AtomicBool,
-    /// Set up connections by the address that their clients name.
+    /// Number of registered connections per reported client IP.
     by_ip: Mutex<HashMap<String, usize>>,
     patterns: Patterns,
-    /// Who waits for locks.
+    /// The clients that wait for locks.
     waiting: Waiting,
     absent: Mutex<Absent>,
     limits: ConnectionLimits,
@@ -98,15 +100,15 @@ impl GrpcState {
         &self.app.self_ip
     }
 
-    /// The number of a push that is to be acknowledged.
+    /// Returns a new ID for a push that expects an acknowledgment.
     fn push_id(&self) -> u64 {
         self.push_ids.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Registers a connection; a second setup changes nothing. False when it cannot be.
+    /// Registers a connection, or returns false if it is rejected. A second setup has no effect.
     fn admit(&self, connection: &Arc<Connection>, setup: Setup) -> bool {
         let ip = setup.client_ip.clone();
-        // Counted first: two at once must not both find room for one.
+        // Count before checking, so that two concurrent setups cannot both take the last slot.
         let count = {
             let mut by_ip = self.by_ip.lock();
             let count = by_ip.entry(ip.clone()).or_default();
@@ -124,7 +126,7 @@ impl GrpcState {
             );
             self.app.metrics.grpc_refused.inc();
         }
-        // The first one counts until the connection ends.
+        // Only the first setup stays counted, until the connection closes.
         if set_up != SetUp::First {
             self.discount(&ip);
         }
@@ -162,7 +164,7 @@ impl GrpcState {
 }
 
 impl Server {
-    /// What all front-ends share.
+    /// Returns the state shared by all protocols.
     pub(crate) fn app(&self) -> &App {
         &self.app
     }
@@ -183,7 +185,7 @@ impl Server {
     }
 }
 
-/// Answers until `stop`. Connections beyond the limits are closed at once.
+/// Serves until `stop` is canceled. Connections beyond the limits are closed immediately.
 pub(crate) async fn serve(listener: TcpListener, server: Server, stop: CancellationToken) {
     let tasks = TaskTracker::new();
     tasks.spawn(look_after(server.clone(), stop.clone()));
@@ -204,23 +206,23 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, stop: Cancellat
             server.app.metrics.grpc_refused.inc();
             continue;
         };
-        // Gray releases name clients of IPv4 as such, also where one socket takes both kinds.
+        // Gray release rules use IPv4 addresses, so unmap those from a dual-stack socket.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let connection = Connection::new(server.app.node.clone(), (peer, local_port));
-        // Before the next is counted.
+        // Register here, so that the next limit check counts this connection.
         let entered = ConnectionGuard::new(server.clone(), Arc::new(connection), place);
         tasks.spawn(connected(entered, stream, stop.clone()));
     }
-    // Who comes now is refused, and turns to another node at once.
+    // Close the listener first, so that new clients fail over to another node immediately.
     drop(listener);
     server.close_all();
     tasks.close();
     tasks.wait().await;
 }
 
-/// One connection from beginning to end.
+/// Runs one connection, from the TLS handshake until it closes.
 async fn connected(entered: ConnectionGuard, stream: TcpStream, stop: CancellationToken) {
-    // Without it pushes wait for acknowledgements of packets.
+    // Otherwise Nagle's algorithm delays pushes until earlier packets are acknowledged.
     drop(stream.set_nodelay(true));
     let Some(tls) = &entered.server.app.edge.tls else { return converse(entered, stream).await };
     let metrics = &entered.server.app.metrics;
@@ -243,12 +245,12 @@ async fn converse<S: AsyncRead + AsyncWrite + Unpin>(entered: ConnectionGuard, s
     }
 }
 
-/// A connection among the others; it leaves however it ends.
+/// A guard that registers a connection with the server and cleans it up however it ends.
 struct ConnectionGuard {
     server: Server,
     connection: Arc<Connection>,
     number: u64,
-    /// Free when the connection is closed.
+    /// Released when the connection closes.
     _place: Seat,
 }
 
@@ -278,7 +280,7 @@ impl Drop for ConnectionGuard {
     }
 }
 
-/// Looks at all connections now and then: what was not acknowledged, who is not there any more.
+/// Periodically checks all connections for unacknowledged pushes and unresponsive clients.
 async fn look_after(server: Server, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -310,7 +312,7 @@ async fn look_after(server: Server, stop: CancellationToken) {
     }
 }
 
-/// Looks at one connection, and gives how many notices wait there.
+/// Checks one connection, and returns its number of pending notifications.
 fn look_at(server: &Server, connection: &Connection, now: Instant) -> usize {
     let active = connection.active();
     if connection.keeps_waiting(MESSAGE_LIMIT) {

@@ -1,5 +1,5 @@
-//! What is asked about clients, and of them: who is connected, their own figures, and that they go
-//! elsewhere.
+//! Administration of gRPC clients: listing connections, querying client metrics, and redirecting
+//! clients to other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use super::Server;
 use super::connection::Connection;
 use super::wire::{Object, push};
 
-/// For one client's answer.
+/// Timeout for a client's response.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Clients of one address that are asked.
+/// Maximum number of clients queried per address.
 const MAX_ASKED: usize = 100;
 
 impl Server {
@@ -26,13 +26,13 @@ impl Server {
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
     }
 
-    /// How many clients are connected.
+    /// Returns the number of open connections.
     pub(crate) fn count(&self) -> usize {
         self.connections.lock().len()
     }
 
-    /// The figures that clients of an address keep of themselves, of one key where it is named:
-    /// those of the clients that answer within a second.
+    /// Queries the metrics of the clients at an address, optionally for one key. Clients that do
+    /// not respond within a second are omitted.
     pub(crate) async fn client_metrics(&self, ip: &str, key: Option<&str>) -> Map<String, Value> {
         let mut asked = JoinSet::new();
         let of_ip = |it: &Arc<Connection>| it.setup().is_some_and(|setup| setup.client_ip == ip);
@@ -59,19 +59,19 @@ impl Server {
         metrics
     }
 
-    /// The connections of clients by their ids.
+    /// Describes the registered connections, by connection ID.
     pub(crate) fn rows(&self) -> BTreeMap<String, Value> {
         self.set_up().iter().filter_map(|it| Some((it.id.clone(), row(it)?))).collect()
     }
 
-    /// Tells a client to connect to another node, to this one where it is named; false when there
-    /// is no such client.
+    /// Tells a client to reconnect to another node, or to `redirect` if given. Returns false if the
+    /// client is unknown.
     pub(crate) fn reset(&self, id: &str, redirect: Option<&str>) -> bool {
         let found = self.set_up().into_iter().find(|connection| connection.id == id);
         found.is_some_and(|connection| self.send_away(&connection, redirect))
     }
 
-    /// Tells so many clients that no more than `count` are left.
+    /// Redirects clients until at most `count` remain.
     pub(crate) fn reload_to(&self, count: usize, redirect: Option<&str>) {
         let all = self.set_up();
         for connection in all.iter().take(all.len().saturating_sub(count)) {
@@ -93,7 +93,7 @@ impl Server {
     }
 }
 
-/// What an answer of a client says.
+/// Extracts the metrics from a client's response.
 fn metrics_of(body: &Bytes) -> Map<String, Value> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     match answer.get("metrics") {

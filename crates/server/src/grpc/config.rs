@@ -1,5 +1,5 @@
-//! Configurations over gRPC: fields of a request to an operation, its outcome to
-//! the fields of an answer. The operations are those of every dialect.
+//! Config requests over gRPC. Each handler parses the fields, calls the domain operation shared by
+//! all protocols, and renders the response.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -30,19 +30,19 @@ const NOT_MODIFIED: u64 = 304;
 const INVALID: u64 = 400;
 const FAILED: u64 = 500;
 
-/// Clients that expect a flag where the answer has the tag's name, and then cannot read any of it.
+/// Clients that expect `tag` to be a boolean, and fail to parse a response that has the tag's name.
 const TAG_IS_FLAG: [&str; 2] = ["Nacos-Go-Client", "Nacos-Python-Client"];
-/// Clients that say `text` for all who publish a content and no type.
+/// Clients that send the type `text` when the application sets none.
 const ALWAYS_TEXT: [&str; 1] = ["Nacos-Java-Client"];
-/// A client that cannot read one of the changed configurations it is told of does not read those behind
-/// it, and cannot read one that is not there.
+/// Clients that fail to read a missing config, and then skip the remaining changed configs in the
+/// list.
 const STOPS_AT_ABSENT: [&str; 1] = ["Nacos-Hyperf-Client"];
 
-/// A key as a request names it.
+/// A config key as the client sent it.
 struct SentKey {
     data_id: String,
     group: String,
-    /// As it was sent: clients know their keys by it.
+    /// Kept unchanged, because clients identify their keys by this exact value.
     tenant: Option<String>,
 }
 
@@ -55,7 +55,7 @@ impl SentKey {
         })
     }
 
-    /// The key, if the checks in front of all operations let it through.
+    /// Runs the parameter check and returns the key.
     fn key(&self) -> Result<GroupKey, Refusal> {
         let tenant = self.tenant.as_deref().unwrap_or_default();
         parameters::parts(tenant, &self.data_id, &self.group)
@@ -70,11 +70,12 @@ fn plain(outcome: Result<(), Refusal>) -> Answered {
     Answered { outcome, more }
 }
 
-/// `ConfigQueryRequest`, read and judged.
+/// A parsed and authorized `ConfigQueryRequest`.
 pub(super) struct ConfigQuery {
     key: Result<Allowed<Read, GroupKey>, Refusal>,
     tag: Option<String>,
-    /// Since 3.3 a client that has the content says so, and does not get it again.
+    /// The MD5 of the client's copy, sent since Nacos 3.3. If it matches, the response omits the
+    /// content.
     local_md5: Option<Md5>,
 }
 
@@ -87,7 +88,7 @@ impl ConfigQuery {
         Ok(Self { key, tag, local_md5 })
     }
 
-    /// What the client of a connection sees now.
+    /// Returns the version of the config that the connection's client should receive.
     pub(super) fn find(&self, node: &Node, connection: &Connection) -> Result<Seen, Refusal> {
         let key = self.key.as_ref().map_err(Refusal::clone)?;
         let carried = connection.labels();
@@ -97,7 +98,7 @@ impl ConfigQuery {
         seen.ok_or_else(|| Refusal::new(NOT_FOUND, "config data not exist"))
     }
 
-    /// Bytes of content in the answer.
+    /// Returns the size of the content in the response.
     pub(super) fn content_bytes(&self, seen: &Seen) -> usize {
         if self.is_had(seen) { 0 } else { seen.content_bytes() }
     }
@@ -106,7 +107,7 @@ impl ConfigQuery {
         self.local_md5 == Some(seen.md5())
     }
 
-    /// Answers with what was found. A notice of the key counts as acted upon.
+    /// Builds the response, and marks any pending notification for the key as acted on.
     pub(super) fn answer(
         &self,
         node: &Node,
@@ -114,7 +115,7 @@ impl ConfigQuery {
         found: Result<Seen, Refusal>,
     ) -> Answered {
         let was_told = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
-        // The notice may be of a change that came after the look.
+        // The notification may be for a change made after the first read, so read again.
         let found = if was_told { self.find(node, connection) } else { found };
         let with_tag = |more: Object, tag: Option<&str>| match tag {
             Some(tag) if !connection.is_of(&TAG_IS_FLAG) => more.text("tag", tag),
@@ -142,7 +143,8 @@ impl ConfigQuery {
             return Answered { outcome, more };
         }
         let bytes = seen.content();
-        // Nearly all contents are UTF-8, which the strict check finds out in a fraction of the time.
+        // Nearly all content is valid UTF-8, and the strict check is much faster than the lossy
+        // conversion.
         let content =
             str::from_utf8(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes), Cow::Borrowed);
         let more = described(Object::response(&Ok(())).text("content", &content));
@@ -160,7 +162,7 @@ pub(super) async fn publish(asker: Asker<'_>, fields: Fields) -> Result<Answered
         let content = fields.text("content")?.unwrap_or_default();
         let cas = fields.text("casMd5")?.filter(|md5| !md5.trim().is_empty());
         let addition = fields.object("additionMap")?;
-        // The request's bytes go here: its content has been taken out.
+        // The request buffer is freed in this closure, since the content has been copied out.
         read_publish((&connection, &caller), &named, content, cas, addition)
     });
     let request = match read.await? {
@@ -180,7 +182,7 @@ fn read_publish(
     cas: Option<String>,
     addition: Option<Fields>,
 ) -> Result<Result<PublishRequest, Refusal>, Unreadable> {
-    // Quirk "no additions": a request without any describes its configuration anew.
+    // Quirk "no additions": a request without `additionMap` resets the config's metadata.
     let can_keep = addition.is_some();
     let addition = addition.unwrap_or_default();
     let text = |name: &str| addition.text(name);
@@ -243,7 +245,7 @@ pub(super) async fn remove(asker: Asker<'_>, fields: &Fields) -> Result<Answered
             config::end_release(node, key, config::releases_of(tag), writer, deadline).await
         }
     };
-    // The reference's failures to remove have no code of their own.
+    // Nacos sets no error code when a remove fails.
     Ok(plain(outcome.map(drop).map_err(|failure| Refusal { error: 0, ..refused(&failure) })))
 }
 
@@ -273,8 +275,8 @@ fn refused(failure: &Failure) -> Refusal {
     Refusal::new(FAILED, message)
 }
 
-/// Old clients for Go have an empty text of what was removed, and say that one's md5. No configuration is
-/// empty.
+/// Parses a listener's MD5. Old Go clients send the MD5 of the empty string for a deleted config.
+/// Content is never empty, so that means "no config".
 fn claimed(md5: &str) -> ClientMd5 {
     let claim = ClientMd5::parse(md5);
     if claim == ClientMd5::Digest(Md5::of(b"")) { ClientMd5::Empty } else { claim }
@@ -287,7 +289,7 @@ pub(super) fn listen(asker: Asker<'_>, fields: &Fields) -> Result<Answered, Unre
     let mut claims = Vec::new();
     for context in fields.objects("configListenContexts")? {
         let named = SentKey::read(&context)?;
-        // Absent is not the same as empty: the client has something that is no md5.
+        // A missing MD5 differs from an empty one: it matches no state of the config.
         let md5 = context.text("md5")?.map_or(ClientMd5::Other, |md5| claimed(&md5));
         match named.key() {
             Ok(key) => claims.push((named, key, md5)),
@@ -315,11 +317,12 @@ pub(super) fn listen(asker: Asker<'_>, fields: &Fields) -> Result<Answered, Unre
             let message = "too many listened configs on this connection or node";
             return Ok(plain(Err(Refusal::new(503, message))));
         }
-        // Compared after it is listened to: no change falls between.
+        // Compare after registering the listener, so that no change is missed.
         let key = Allowed::by_server(key);
         let here = config::md5_for(&server.app.node, &key, connection.labels());
         if !md5.matches(here) {
-            // It reads, and may not listen anew: a way back to what it said is a change, too.
+            // The client will read the config but may not listen again. Mark it outdated, so that a
+            // return to its old MD5 is also a change.
             connection.listen(&key, ClientMd5::Outdated, tag);
             let object = Object::new().text("group", &named.group).text("dataId", &named.data_id);
             let list = if stops_at_absent && here.is_none() { &mut absent } else { &mut changed };

@@ -1,5 +1,5 @@
-//! One TCP connection of a client: what it said of itself, what it listens to, when it last gave
-//! a sign of life. Everything of it ends with the connection.
+//! The state of one client's TCP connection: its setup, its listeners and its last activity. All of
+//! it is removed when the connection closes.
 
 mod holder;
 
@@ -29,10 +29,11 @@ use super::outbox::Outbox;
 use crate::access::{LastCaller, Origin};
 use crate::clock;
 
-/// Keys that one connection may listen to; clients divide more than 3000 among connections.
+/// Maximum number of keys that one connection may listen to. Clients spread more than 3000 over
+/// several connections.
 pub(super) const MAX_WATCHES: usize = 10_000;
 
-/// Clients that forget notices of changes now and then.
+/// Clients that sometimes drop change notifications.
 const FORGETFUL: [&str; 6] = [
     "Nacos-Go-Client",
     "Nacos-Python-Client",
@@ -41,23 +42,24 @@ const FORGETFUL: [&str; 6] = [
     "Nacos-Java-Client:v2.0.1",
     "Nacos-Java-Client:v2.0.2",
 ];
-/// Clients that hear nothing any more while three notices wait for them.
+/// Clients that stop receiving while three notifications are pending.
 const ONE_BY_ONE: [&str; 1] = ["Nacos-Hyperf-Client"];
-/// For the setup that was sent before a request and comes after it.
+/// How long a request waits for a setup that was sent earlier but has not arrived yet.
 const SETUP_LIMIT: Duration = Duration::from_millis(300);
 
-/// What a client says when it sets a connection up.
+/// The client information from `ConnectionSetupRequest`.
 #[derive(Debug, Default)]
 pub(super) struct Setup {
-    /// Its own idea of its address: what audits and gray releases go by.
+    /// The address that the client reports. Gray releases use it, and so does the history when
+    /// access control is off.
     pub(super) client_ip: String,
     pub(super) version: String,
-    /// With the name of its application behind it, where it has said one.
+    /// The version followed by the application name, if the client sent one.
     pub(super) of_app: Option<Box<str>>,
-    /// The namespace that it works in; it may be none.
+    /// The client's namespace, which may be empty.
     pub(super) namespace: String,
     pub(super) labels: Vec<(String, String)>,
-    /// By which gray releases are chosen: its address, and the tag of `app_Vipserver-Tag`.
+    /// The labels that select a gray release: the address, and the tag in `app_Vipserver-Tag`.
     pub(super) gray: Labels,
 }
 
@@ -68,61 +70,65 @@ impl Setup {
     }
 }
 
-/// How a setup went.
+/// The result of a setup request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SetUp {
     First,
-    /// It was set up before: nothing has changed.
+    /// The connection was already set up, and nothing changed.
     Again,
-    /// It has ended, or there is no room.
+    /// The connection is closed, or a limit is reached.
     Refused,
 }
 
-/// A connection.
+/// A client connection.
 #[derive(Debug)]
 pub(super) struct Connection {
     /// `<epoch ms>_<ip>_<port>`
     pub(super) id: String,
-    /// The same, as who publishes instances.
+    /// The connection ID as the owner of registered instances.
     pub(super) client: ClientId,
     pub(super) peer: SocketAddr,
     pub(super) local_port: u16,
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(super) created_ms: u64,
     node: Node,
     setup: OnceLock<Setup>,
     no_labels: Labels,
     waiter: OnceLock<WaiterId>,
-    /// Tells that it was set up.
+    /// Signaled when the setup completes.
     registered: Notify,
-    /// Who asks over it.
+    /// The authentication state.
     holder: Mutex<Holder>,
     pub(super) last_caller: LastCaller,
-    /// What it listens to; `None` when it has ended, so that a request that is still under way
-    /// registers nothing. Taken before a shard of the index, never by the announcer.
+    /// The config listeners. `None` after the connection has closed, so that an in-flight request
+    /// registers nothing. Lock order: before a shard of the watch index. The notification
+    /// dispatcher never takes this lock.
     watches: Mutex<Option<HashMap<GroupKey, ListenerId>>>,
-    /// What it has to do with services; `None` when it has ended. Taken before the registry.
+    /// The registrations and subscriptions, or `None` after the connection has closed. Lock order:
+    /// before the registry.
     services: Mutex<Option<Services>>,
-    /// Taken under a shard of the index, by the announcer.
+    /// Lock order: the notification dispatcher takes this while it holds a shard of the watch
+    /// index.
     pub(super) outbox: Mutex<Outbox>,
     begun: Instant,
-    /// Milliseconds after `begun`.
+    /// Time of the last activity, in milliseconds after `begun`.
     active_ms: AtomicU64,
-    /// Since when there is half a message, and since when an answer is not taken; 0: there is none.
-    /// In milliseconds after `begun`, as above.
+    /// Since when a message has been incomplete, and since when a response has been stalled, in
+    /// milliseconds after `begun`. 0 means that there is none.
     half_since_ms: AtomicU64,
     stuck_since_ms: AtomicU64,
     streams: AtomicU32,
-    /// The stream that pushes go to; 0: none.
+    /// The number of the stream that receives pushes, or 0 if there is none.
     pushes_to: AtomicU32,
     is_closing: AtomicBool,
-    /// It is to come back and say who it is: what it registered stays for a while.
+    /// The connection is closed so that the client reconnects and authenticates. Its instances get
+    /// a grace period.
     is_sent_back: AtomicBool,
-    /// Whether it was asked for its health before it was set up.
+    /// Whether a health check arrived before the setup.
     was_asked: AtomicBool,
-    /// Whether its client was let do something that not everybody may.
+    /// Whether the client has made an authorized request that is not open to everyone.
     was_let: AtomicBool,
-    /// Serves it.
+    /// Wakes the task that serves the connection.
     task: AtomicWaker,
 }
 
@@ -160,7 +166,7 @@ impl Connection {
         }
     }
 
-    /// Registers it.
+    /// Registers the connection with the client's setup.
     pub(super) fn set_up(self: &Arc<Self>, setup: Setup) -> SetUp {
         self.touch();
         let watches = self.watches.lock();
@@ -174,7 +180,7 @@ impl Connection {
         let Some(waiter) = self.node.subscribers().enter(subscriber) else {
             return SetUp::Refused;
         };
-        // Under the lock nobody else sets these.
+        // Only this function sets these, and it holds the lock.
         drop((self.setup.set(setup), self.waiter.set(waiter)));
         {
             let mut outbox = self.outbox.lock();
@@ -185,14 +191,14 @@ impl Connection {
         SetUp::First
     }
 
-    /// Whether its client is one of these, by the beginning of what it calls itself.
+    /// Returns whether the client's version string starts with one of the given prefixes.
     pub(super) fn is_of(&self, clients: &[&str]) -> bool {
         let version = self.setup().map_or("", |setup| &setup.version);
         clients.iter().any(|name| version.starts_with(name))
     }
 
-    /// Whether it is set up, or is so shortly: a client that has opened its stream may ask something
-    /// before its setup has come.
+    /// Returns whether the connection is set up, waiting briefly if needed. A client that has
+    /// opened its stream may send a request that overtakes its setup.
     pub(super) async fn is_set_up_soon(&self) -> bool {
         let mut registered = pin!(self.registered.notified());
         registered.as_mut().enable();
@@ -202,23 +208,24 @@ impl Connection {
         self.streams.load(Ordering::SeqCst) > 0 && timeout(SETUP_LIMIT, registered).await.is_ok()
     }
 
-    /// What was said at the setup; `None` before.
+    /// Returns the client's setup, or `None` if it has not been registered yet.
     pub(super) fn setup(&self) -> Option<&Setup> {
         self.waiter.get().and_then(|_| self.setup.get())
     }
 
-    /// Notes that it was asked for its health before it was set up; whether that is not the first time.
+    /// Records a health check that arrived before the setup. Returns whether there was an earlier
+    /// one.
     pub(super) fn was_asked_unregistered(&self) -> bool {
         self.was_asked.swap(true, Ordering::Relaxed)
     }
 
-    /// Has it ended by whoever serves it.
+    /// Tells the serving task to close the connection.
     pub(super) fn close(&self) {
         self.is_closing.store(true, Ordering::SeqCst);
         self.task.wake();
     }
 
-    /// Has it ended, so that its client comes back and says who it is.
+    /// Closes the connection so that the client reconnects and authenticates.
     pub(super) fn send_back(&self) {
         self.is_sent_back.store(true, Ordering::SeqCst);
         self.close();
@@ -228,24 +235,25 @@ impl Connection {
         self.is_sent_back.load(Ordering::SeqCst)
     }
 
-    /// Whether it is to end, or has ended.
+    /// Returns whether the connection is closing or closed.
     pub(super) fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::SeqCst)
     }
 
-    /// The same for whoever serves it, who is woken when it is to end.
+    /// Like [`Self::is_closing`], and registers the serving task to be woken on close.
     pub(super) fn poll_closing(&self, context: &Context<'_>) -> bool {
         self.task.register(context.waker());
         self.is_closing()
     }
 
-    /// A sign of life.
+    /// Records activity from the client.
     pub(super) fn touch(&self) {
         let now = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.active_ms.fetch_max(now, Ordering::Relaxed);
     }
 
-    /// Notes since when a message has come in part, and whether an answer is not taken, or slowly.
+    /// Records since when a message has been incomplete, and whether a response is stalled or
+    /// making progress.
     pub(super) fn note_what_waits(
         &self,
         half_since: Option<Instant>,
@@ -268,7 +276,7 @@ impl Connection {
         }
     }
 
-    /// Whether what it began to say, or what it does not take, has waited for longer than this.
+    /// Returns whether an incomplete message or a stalled response has exceeded `limit`.
     pub(super) fn keeps_waiting(&self, limit: Duration) -> bool {
         let now = self.begun.elapsed();
         [&self.half_since_ms, &self.stuck_since_ms].into_iter().any(|since| {
@@ -277,7 +285,7 @@ impl Connection {
         })
     }
 
-    /// When it last gave a sign of life, in milliseconds since 1970.
+    /// Returns the time of the last activity, as Unix time in milliseconds.
     pub(super) fn active_ms(&self) -> u64 {
         self.created_ms.saturating_add(self.active_ms.load(Ordering::Relaxed))
     }
@@ -286,12 +294,13 @@ impl Connection {
         self.begun + Duration::from_millis(self.active_ms.load(Ordering::Relaxed))
     }
 
-    /// A number for a stream.
+    /// Allocates a number for a push stream.
     pub(super) fn open_stream(&self) -> u32 {
         self.streams.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Whether pushes go to this stream: to the first, and to the next when that one is gone.
+    /// Returns whether this stream receives the pushes. The first stream to ask does, until it
+    /// closes.
     pub(super) fn takes_pushes(&self, number: u32) -> bool {
         let taken = self.pushes_to.compare_exchange(0, number, Ordering::SeqCst, Ordering::SeqCst);
         taken.is_ok() || taken == Err(number)
@@ -304,7 +313,7 @@ impl Connection {
         }
     }
 
-    /// Where it comes from.
+    /// Returns the client's address and name, for authorization records.
     pub(super) fn origin(&self) -> Origin<'_> {
         let client = match self.setup() {
             Some(setup) => setup.of_app.as_deref().unwrap_or(&setup.version),
@@ -313,18 +322,18 @@ impl Connection {
         Origin { address: self.peer.ip(), client, is_here: false }
     }
 
-    /// Notes that its client may do something.
+    /// Records that the client has made an authorized request.
     pub(super) fn note_let(&self) {
         self.was_let.store(true, Ordering::Relaxed);
     }
 
-    /// Whether its client could do nothing for so long.
+    /// Returns whether the connection has been open for `time` without an authorized request.
     pub(super) fn is_strange_for(&self, time: Duration) -> bool {
         !self.was_let.load(Ordering::Relaxed) && self.begun.elapsed() >= time
     }
 
-    /// Listens to a key, or says anew what the client has of it. Compare after this. False when it
-    /// is too much.
+    /// Adds a listener for a key, or updates its MD5. Compare the MD5 only after this call. Returns
+    /// false if a listener limit is reached.
     pub(super) fn listen(&self, key: &GroupKey, md5: ClientMd5, tag: u8) -> bool {
         let Some(waiter) = self.waiter.get() else { return false };
         let index = self.node.watch_index();
@@ -343,7 +352,7 @@ impl Connection {
         true
     }
 
-    /// Listens to a key no longer.
+    /// Removes the listener for a key.
     pub(super) fn unlisten(&self, key: &GroupKey) {
         let old = self.watches.lock().as_mut().and_then(|watches| watches.remove(key));
         if let Some(old) = old {
@@ -356,17 +365,18 @@ impl Connection {
         self.watches.lock().as_ref().map_or(0, HashMap::len)
     }
 
-    /// Works on what it has to do with services; `None` when it has ended.
+    /// Runs `work` on the registrations and subscriptions. Returns `None` if the connection has
+    /// closed.
     pub(super) fn with_services<T>(&self, work: impl FnOnce(&mut Services) -> T) -> Option<T> {
         self.services.lock().as_mut().map(work)
     }
 
-    /// Takes all of it, and lets nothing be added.
+    /// Takes the registrations and subscriptions, and prevents new ones.
     pub(super) fn end_services(&self) -> Option<Services> {
         self.services.lock().take()
     }
 
-    /// Frees all that it holds, when the connection is gone.
+    /// Releases the listeners and other resources of a closed connection.
     pub(super) fn end(&self) {
         let watches = self.watches.lock().take();
         for listener in watches.into_iter().flat_map(HashMap::into_values) {

@@ -1,6 +1,6 @@
-//! Watching patterns of configurations and of services. A written key costs a look at the patterns that are
-//! watched at this node, of which there are few; what each watcher is still to be told is kept with
-//! its connection ([`Matching`](super::outbox::matching::Matching)).
+//! Fuzzy watch of configs and services. Each written key is matched against this node's few watched
+//! patterns. The pending notifications of each watcher are kept with its connection
+//! ([`Matching`](super::outbox::matching::Matching)).
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,14 +24,14 @@ use crate::operations::naming::services;
 use crate::operations::{config, search};
 use crate::text::fields::{Fields, Unreadable};
 
-/// Patterns of one node, of each module (`nacos.config.fuzzy.watch.max.pattern.count`).
+/// Maximum number of patterns per node and module (`nacos.config.fuzzy.watch.max.pattern.count`).
 const PATTERNS: usize = 20;
-/// Longest pattern, in bytes: two names and a namespace.
+/// Maximum length of a pattern in bytes, enough for two names and a namespace.
 const PATTERN_BYTES: usize = 1024;
-/// Most keys that a client says it knows.
+/// Maximum number of keys that a client may report as known.
 const MAX_KNOWN: usize = 10_000;
 
-/// How one part of a key is matched.
+/// A matcher for one part of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum PartMatcher {
     All,
@@ -39,7 +39,7 @@ enum PartMatcher {
     Starts(Box<str>),
     Ends(Box<str>),
     Contains(Box<str>),
-    /// A star where none is understood.
+    /// The pattern has `*` in an unsupported position and matches nothing.
     Never,
 }
 
@@ -79,7 +79,7 @@ impl PartMatcher {
     }
 }
 
-/// `namespace>>group>>name`.
+/// A pattern of the form `namespace>>group>>name`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct WatchPattern {
     namespace: NamespaceId,
@@ -103,7 +103,7 @@ impl WatchPattern {
         namespace == self.namespace.as_str() && self.group.matches(group) && self.name.matches(name)
     }
 
-    /// What there is that matches and the caller may read, up to the bound.
+    /// Returns the existing keys that match and that the caller may read, up to the match limit.
     fn all(&self, node: &Node, module: Module, caller: &Caller) -> BTreeSet<Topic> {
         let matches = |topic: &Topic| self.matches(topic) && caller.sees(topic);
         match module {
@@ -121,7 +121,7 @@ impl WatchPattern {
     }
 }
 
-/// What is written of one module while somebody watches a pattern of it.
+/// The feed of written keys of one module. It is enabled only while a pattern is watched.
 struct Feed<'a> {
     node: &'a Node,
     naming: &'a Naming,
@@ -143,7 +143,7 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// What was written; `None` when anything may have been.
+    /// Waits for the next written keys. Returns `None` if any key may have changed.
     async fn next(&self) -> Option<BTreeSet<Topic>> {
         match self.module {
             Module::Config => match self.node.announce_queue().feed().next().await {
@@ -161,16 +161,16 @@ impl<'a> Feed<'a> {
 #[derive(Debug)]
 struct Watching {
     pattern: WatchPattern,
-    /// By the ids of their connections.
+    /// The watchers, by connection ID.
     watchers: BTreeMap<String, Arc<Connection>>,
 }
 
-/// The patterns that connections of this node watch, as they wrote them.
+/// The patterns watched on this node, keyed by the text that the clients sent.
 #[derive(Debug, Default)]
 pub(super) struct Patterns(Mutex<BTreeMap<Watched, Watching>>);
 
 impl Patterns {
-    /// Registers a watcher; false when there are too many patterns.
+    /// Registers a watcher. Returns false if the pattern limit is reached.
     fn enter(
         &self,
         watched: &Watched,
@@ -191,7 +191,7 @@ impl Patterns {
         true
     }
 
-    /// Takes a watcher out, of one pattern or of all.
+    /// Removes a watcher from one pattern, or from all.
     pub(super) fn leave(&self, server: &Server, connection: &Connection, only: Option<&Watched>) {
         let mut patterns = self.0.lock();
         patterns.retain(|watched, watching| {
@@ -207,7 +207,8 @@ impl Patterns {
         }
     }
 
-    /// Tells watchers what was written. The patterns that are to be compared anew come back.
+    /// Queues the written keys for their watchers. Returns the patterns that need a full
+    /// comparison.
     fn written(
         &self,
         module: Module,
@@ -237,8 +238,8 @@ impl Patterns {
         anew
     }
 
-    /// Tells watchers of a pattern what matches it now. Blocks: all names of a namespace are looked at, once
-    /// for those who see everything and once for each of the others.
+    /// Compares a pattern's watchers with its current matches. Blocks while it scans all names of
+    /// the namespace: once for all unrestricted watchers, and once for each of the others.
     fn compare(&self, node: &Node, watched: &Watched, pattern: &WatchPattern) {
         let watchers: Vec<_> = match self.0.lock().get(watched) {
             Some(watching) => watching.watchers.values().cloned().collect(),
@@ -248,7 +249,8 @@ impl Patterns {
         for watcher in watchers {
             let caller = watcher.caller();
             let own = caller.is_judged().then(|| pattern.all(node, watched.0, &caller));
-            // Before the lock, for which announcers wait.
+            // Compute this before taking the outbox lock, which the notification dispatcher waits
+            // for.
             let matches = own.as_ref().unwrap_or_else(|| &*of_all);
             watcher.outbox.lock().matched(watched, |matching| {
                 matching.written_any(matches);
@@ -258,13 +260,13 @@ impl Patterns {
     }
 }
 
-/// Hands on what is written of a module, for as long as the server runs.
+/// Forwards a module's written keys to the watchers until the server stops.
 pub(super) async fn feed(server: Server, module: Module) {
     let feed = Feed::of(&server, module);
     loop {
         let topics = feed.next().await;
         for (watched, pattern) in server.patterns.written(module, topics.as_ref()) {
-            // What is written meanwhile is fed after this.
+            // Keys written during the comparison arrive through the feed afterward.
             let server = server.clone();
             let compared = tokio::task::spawn_blocking(move || {
                 server.patterns.compare(&server.app.node, &watched, &pattern);
@@ -288,7 +290,7 @@ pub(super) async fn watch(
     let is_first = fields.flag("initializing", false)?;
     let known = fields.list("receivedGroupKeys")?;
     let watched = (module, text);
-    // The client for Java writes "any service of a group" so.
+    // The Java SDK writes "any service of a group" as `.*`.
     let any_service = watched.1.strip_suffix(">>.*").filter(|_| module == Module::Naming);
     let pattern = match any_service {
         Some(group) => WatchPattern::parse(&format!("{group}>>*")),
@@ -303,7 +305,7 @@ pub(super) async fn watch(
             Err(Refusal::new(400, format!("too many receivedGroupKeys: the limit is {MAX_KNOWN}")))
         }
         (Some(pattern), "WATCH") => {
-            // What the caller may not read is not told to be gone, either.
+            // Do not report the deletion of keys that the caller may not read.
             let known = known.iter().filter_map(|key| module.topic(key));
             let known = known.filter(|topic| caller.sees(topic)).collect();
             begin(server, connection, watched, pattern, (known, is_first)).await
@@ -326,7 +328,7 @@ pub(super) async fn watch(
     Ok(Answered { outcome, more })
 }
 
-/// Whether a configuration or a service is there.
+/// Returns whether a config or service exists.
 pub(super) fn exists(node: &Node, topic: &Topic) -> bool {
     match topic {
         Topic::Config(key) => config::exists(node, key),
@@ -342,18 +344,18 @@ async fn begin(
     (known, is_first): (BTreeSet<Topic>, bool),
 ) -> Result<(), Refusal> {
     let (node, module) = (server.app.node.clone(), watched.0);
-    // First for itself, then among the watchers, then compared: what is written from here on is
-    // noted, and what was before is seen.
+    // The order matters: set up the outbox, register the watcher, then compare. Later writes are
+    // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);
     if !server.patterns.enter(&watched, &pattern, connection, &Feed::of(server, module)) {
         drop(connection.outbox.lock().unwatch(&watched));
         return Err(Refusal::new(50310, "fuzzy watch pattern over limit"));
     }
     if connection.is_closing() {
-        // It may have been taken out before it was put in.
+        // The connection's cleanup may have run before the registration above.
         server.patterns.leave(server, connection, None);
     }
-    // All names of a namespace are looked at: not on a thread that serves others.
+    // This scans all names of a namespace, so run it on a blocking thread.
     let caller = connection.caller();
     let compared = tokio::task::spawn_blocking(move || pattern.all(&node, module, &caller)).await;
     let matches =

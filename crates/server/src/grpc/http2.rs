@@ -1,10 +1,10 @@
-//! HTTP/2 as clients of gRPC need it (RFC 9113), without a socket and without requests' meaning:
-//! bytes come in, [`Event`]s and bytes go out. A connection at rest holds no buffer.
+//! The subset of HTTP/2 (RFC 9113) that gRPC clients need, as a state machine without I/O: bytes go
+//! in, and [`Event`]s and bytes come out. An idle connection holds no buffer.
 //!
-//! A client that breaks a rule loses its connection, also where a stream alone could end: there is
-//! nothing to gain from it. What it makes the server keep or do for nothing is bounded.
+//! A protocol violation closes the connection, even where the RFC allows a stream error, since
+//! keeping the connection has no benefit. The memory and work that a client can cause are bounded.
 
-// With their paths, because tests/fuzz includes this file.
+// The paths are explicit because tests/fuzz includes this file.
 #[path = "http2/answers.rs"]
 mod answers;
 #[path = "http2/frame.rs"]
@@ -27,22 +27,23 @@ use self::hpack::Decoder;
 pub(super) use self::message::Message;
 use super::status::Status;
 
-/// Requests of one connection at one time. The client for C# opens a second connection beyond, which it
-/// never sets up.
+/// Maximum number of concurrent streams. Beyond the limit, the C# SDK opens a second connection
+/// that it never sets up.
 pub(super) const MAX_STREAMS: u16 = 1024;
-/// What a client may send ahead, for one request and for a connection.
+/// The receive windows of a stream and of the connection.
 const STREAM_WINDOW: u32 = 256 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
-/// What both windows are before anybody says otherwise.
+/// The initial flow control window that the RFC defines for streams and connections.
 const FIRST_WINDOW: u32 = 65_535;
-/// Bytes of the table of fields that each side begins with.
+/// The initial size of the HPACK dynamic table, in bytes.
 const FIRST_TABLE: u32 = 4096;
 const LARGEST_WINDOW: i64 = (1 << 31) - 1;
-/// Bytes that wait for the socket; past that neither frames are written nor requests taken in.
+/// Maximum size of the output buffer. Beyond it, no frames are written and no requests are read.
 const MAX_OUT: usize = 64 * 1024;
-/// The head of one request, packed and unpacked.
+/// Maximum size of a request's headers, both compressed and decoded.
 const MAX_HEAD: usize = 16 * 1024;
-/// Frames that may come while nothing is asked, said or sent.
+/// Maximum number of frames that a client may send without any request or response data making
+/// progress.
 const MAX_USELESS: u32 = 4096;
 
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -51,48 +52,48 @@ const HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 /// `grpc-status` 0.
 const ENDED_WELL: &[u8] = b"\x00\x0bgrpc-status\x010";
 
-/// What a client did.
+/// An event caused by the client's frames.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event<'a> {
-    /// It asks something.
+    /// The client opened a stream.
     Opened { stream: u32, head: Head, is_over: bool },
-    /// More of what it asks; `is_over`: that is all.
+    /// Request data arrived. `is_over` marks the end of the request.
     Data { stream: u32, bytes: &'a [u8], is_over: bool },
-    /// It does not want the answer any more.
+    /// The client canceled the stream.
     Reset { stream: u32 },
 }
 
-/// What the head of a request says.
+/// The request headers that the server uses.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) path: String,
-    /// How messages are compressed.
+    /// The `grpc-encoding` header: the compression of messages.
     pub(super) encoding: String,
-    /// What kind of request it is.
     pub(super) content_type: String,
-    /// Whether a page has a browser send it (RFC 6454 §7).
+    /// Whether there is an `Origin` header, which means that a browser sent the request (RFC 6454
+    /// §7).
     pub(super) has_origin: bool,
 }
 
-/// A request that is not answered to its end.
+/// A stream whose response is not complete.
 #[derive(Debug)]
 struct Stream {
     id: u32,
-    /// Bytes that the client still takes.
+    /// The send window, in bytes.
     credit: i64,
-    /// Bytes that it sent since it was last given more.
+    /// Bytes received since the last window update.
     taken: u32,
-    /// It has sent all.
+    /// The client has finished sending.
     is_half_closed: bool,
     has_begun: bool,
-    /// The rest of a message.
+    /// The unsent part of the current message.
     message: Message,
-    /// How it ends after that.
+    /// The status to send after that message.
     end: Option<Result<(), Status>>,
     has_ended: bool,
 }
 
-/// The beginning of a head that goes on in the next frame.
+/// A header block that continues in the next frame.
 #[derive(Debug)]
 struct Continued {
     stream: u32,
@@ -100,24 +101,24 @@ struct Continued {
     block: Vec<u8>,
 }
 
-/// See the module.
+/// The server side of one HTTP/2 connection.
 #[derive(Debug)]
 pub(super) struct Http2 {
-    /// What is still to come of it.
+    /// The part of the connection preface that has not been received yet.
     greeting: &'static [u8],
     decoder: Decoder,
     continued: Option<Continued>,
     streams: Vec<Stream>,
     last: u32,
-    /// Bytes that the client still takes, over all streams; and for a new one.
+    /// The connection's send window. `stream_credit` is the initial send window of a stream.
     credit: i64,
     stream_credit: i64,
-    /// Bytes that it sent since it was last given more.
+    /// Bytes received since the last window update.
     taken: u32,
     useless: u32,
-    /// The client's table of fields became smaller, which the next head must acknowledge.
+    /// The client reduced its HPACK table size, which the next header block must acknowledge.
     has_less_table: bool,
-    /// What is to be written to the socket.
+    /// The output buffer for the socket.
     pub(super) out: BytesMut,
 }
 
@@ -146,11 +147,11 @@ impl Http2 {
         http2
     }
 
-    /// Takes frames from the beginning of `input` until one is an event; `None`: the rest is yet to
-    /// come.
+    /// Consumes frames from `input` until one produces an event. Returns `None` if more input is
+    /// needed.
     ///
     /// # Errors
-    /// The client did what it must not: the connection is to end.
+    /// The client violated the protocol, and the connection must be closed.
     pub(super) fn receive<'a>(
         &mut self,
         input: &mut &'a [u8],
@@ -198,7 +199,7 @@ impl Http2 {
             }
             kind::WINDOW_UPDATE => self.take_credit(frame)?,
             kind::PUSH_PROMISE => return Err(Reason::Protocol),
-            // Priorities, acknowledgements, a good-bye, and what later standards add.
+            // Ignore PRIORITY, acknowledgments, GOAWAY and unknown frame types.
             _ => {}
         }
         Ok(None)
@@ -224,7 +225,7 @@ impl Http2 {
             let taken = std::mem::take(&mut self.taken);
             self.widen(0, taken);
         }
-        // It may have ended before the client heard of it.
+        // The stream may have ended before the client learned of it.
         if self.stream(frame.stream).is_none() {
             return Ok(None);
         }
@@ -244,7 +245,7 @@ impl Http2 {
         Ok(Some(Event::Data { stream: frame.stream, bytes, is_over }))
     }
 
-    /// The head of a request, or what follows its body.
+    /// Handles a frame of request headers or trailers.
     fn head<'a>(&mut self, frame: Frame<'_>) -> Result<Option<Event<'a>>, Reason> {
         let (is_over, mut block) = match self.continued.take() {
             Some(mut begun) => {
@@ -270,7 +271,7 @@ impl Http2 {
         self.open(frame.stream, head, size, is_over)
     }
 
-    /// Gives the size of all fields, too.
+    /// Decodes a header block. Also returns the total size of its fields.
     fn read_head(&mut self, block: &[u8]) -> Result<(Head, usize), Reason> {
         let (mut head, mut size) = (Head::default(), 0);
         let read = self.decoder.read(block, |name, value| {
@@ -313,7 +314,7 @@ impl Http2 {
         }
         self.last = id;
         if self.streams.len() >= usize::from(MAX_STREAMS) || size > MAX_HEAD {
-            // Who is refused may ask again.
+            // The client may retry a refused stream.
             self.reset(id, if size > MAX_HEAD { Reason::Calm } else { Reason::Refused });
             return Ok(None);
         }
@@ -340,7 +341,7 @@ impl Http2 {
             if name == 1 {
                 self.has_less_table |= u32::from_be_bytes(value) < FIRST_TABLE;
             }
-            // The first window of a stream. The others are about what is not done here.
+            // SETTINGS_INITIAL_WINDOW_SIZE. The other settings concern unused features.
             if name == 4 {
                 let credit = i64::from(u32::from_be_bytes(value));
                 if credit > LARGEST_WINDOW {
@@ -367,7 +368,7 @@ impl Http2 {
         self.stream(frame.stream).map_or(Ok(()), |stream| add(&mut stream.credit, more))
     }
 
-    /// Allows the client to send more.
+    /// Sends a WINDOW_UPDATE.
     fn widen(&mut self, stream: u32, bytes: u32) {
         frame::write(&mut self.out, kind::WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes());
     }
@@ -383,8 +384,8 @@ fn add(credit: &mut i64, more: i64) -> Result<(), Reason> {
     if *credit > LARGEST_WINDOW { Err(Reason::FlowControl) } else { Ok(()) }
 }
 
-/// Entry point of the fuzz target `http2`: whatever a client sends, reading it ends without a
-/// panic, and what is to be written stays within bounds.
+/// Entry point of the `http2` fuzz target. Checks that no input causes a panic and that the output
+/// stays bounded.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz(bytes: &[u8]) {
     let (mut http2, mut input) = (Http2::new(), bytes);

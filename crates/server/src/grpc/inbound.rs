@@ -1,6 +1,5 @@
-//! Messages as they come in: five bytes that say how long each is, and whether it is compressed.
-//! Their bytes count against the same budget as request bodies over HTTP for as long as they are
-//! in memory.
+//! Decodes incoming gRPC messages, each prefixed by five bytes: a compression flag and the length.
+//! While in memory, they count against the same budget as HTTP request bodies.
 
 use std::io::Read as _;
 
@@ -12,14 +11,14 @@ use super::status::{GrpcCode, Status};
 use super::wire::Payload;
 use crate::budget::{Budget, Share};
 
-/// Largest message, as the reference: a content of 10 MiB does not quite fit.
+/// Maximum message size, as in Nacos. A config of 10 MiB does not quite fit.
 const MAX_MESSAGE: usize = 10 * 1024 * 1024;
-/// Headers that say who asks.
+/// The payload headers that carry credentials.
 pub(super) const CREDENTIALS: [&str; 4] = ["Authorization", "accessToken", "username", "password"];
-/// A message that is taken even when there are too many bytes in memory.
+/// Size up to which a message is accepted even if the budget is exhausted.
 const SMALL: usize = 1024;
 
-/// What a client sends on one stream.
+/// The receive buffer of one stream.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     bytes: BytesMut,
@@ -28,10 +27,10 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
-    /// For messages that are compressed in this way.
+    /// Creates a buffer for messages with the given `grpc-encoding`.
     ///
     /// # Errors
-    /// The way is not known here.
+    /// Fails if the encoding is not supported.
     pub(super) fn new(encoding: &str) -> Result<Self, Status> {
         let has_gzip = match encoding {
             "" | "identity" => false,
@@ -44,12 +43,12 @@ impl Inbound {
         Ok(Self { has_gzip, ..Self::default() })
     }
 
-    /// Takes bytes in.
+    /// Appends received bytes.
     ///
     /// # Errors
-    /// There are too many request bytes in memory.
+    /// Fails if the memory budget for requests is exhausted.
     pub(super) fn push(&mut self, bytes: &[u8], budget: &Budget) -> Result<(), Status> {
-        // Signs of life come through whatever others hold.
+        // Health checks must get through even when other requests fill the budget.
         let is_small = self.bytes.len() + bytes.len() <= SMALL;
         if !bytes.is_empty() && !budget.take(&mut self.share, bytes.len()) && !is_small {
             return Err(crowded());
@@ -58,10 +57,10 @@ impl Inbound {
         Ok(())
     }
 
-    /// The next message, if it has come whole.
+    /// Returns the next message if it has arrived completely.
     ///
     /// # Errors
-    /// It is too long or no message at all.
+    /// Fails if the message is too large or malformed.
     pub(super) fn next(&mut self, budget: &Budget) -> Result<Option<Payload>, Status> {
         let Some((&[is_compressed, a, b, c, d], rest)) = self.bytes.split_first_chunk::<5>() else {
             return Ok(None);
@@ -97,19 +96,20 @@ impl Inbound {
         let malformed =
             |error| Status::new(GrpcCode::Internal, format!("malformed payload: {error}"));
         let mut payload = Payload::decode(message).map_err(malformed)?;
-        // The others are read by nobody, and as a map they are many times as large.
+        // Drop the other headers, which are unused and take many times their wire size as a map.
         if let Some(metadata) = &mut payload.metadata {
             metadata.headers.retain(|name, _| CREDENTIALS.contains(&name.as_str()));
         }
         Ok(Some(payload))
     }
 
-    /// Whether a part of a message is here, or a whole one that is not answered.
+    /// Returns whether the stream holds an incomplete message, or a complete one that has not been
+    /// handled.
     pub(super) fn holds_some(&self) -> bool {
         !self.bytes.is_empty() || !self.share.is_empty()
     }
 
-    /// What was taken of the budget: it is given back when this is dropped.
+    /// Takes the memory reservation, which is released when it is dropped.
     pub(super) fn take_share(&mut self) -> Share {
         std::mem::take(&mut self.share)
     }

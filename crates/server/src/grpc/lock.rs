@@ -1,6 +1,8 @@
-//! Locks as Java's `LockService` asks for them. Those of its first kind have no owner and no renewal, and
-//! whoever knows the name may let go; the others belong to who took them, and who waits for one is told
-//! when it is free.
+//! Locks for the Java SDK's `LockService`.
+//!
+//! The original `NACOS_LOCK` type has no owner and no renewal, and any client that knows the name
+//! can release it. The other types belong to their owner, and waiting clients are notified when the
+//! lock is free.
 
 pub(super) mod waiting;
 
@@ -20,14 +22,15 @@ use crate::operations::lock::owned::{self, LockKind};
 use crate::operations::lock::{self, LONGEST, LockName, Owner};
 use crate::text::fields::{Fields, Unreadable};
 
-/// The kind without an owner.
+/// The lock type without an owner.
 const PLAIN: &str = "NACOS_LOCK";
-/// Of a lock whose client leaves the time to the server (`nacos.lock.default_expire_time`).
+/// The TTL of a lock whose client leaves the choice to the server
+/// (`nacos.lock.default_expire_time`).
 const DEFAULT: Duration = Duration::from_secs(30);
-/// Longest that a client waits without asking again.
+/// Maximum time that a client stays in the wait queue without a new request.
 const LONGEST_WAIT: Duration = Duration::from_mins(10);
 
-/// What became of it: whether it was done, and more about locks with an owner.
+/// The result of a lock operation, with details for locks that have an owner.
 struct Done {
     result: bool,
     more: Option<Detail>,
@@ -39,7 +42,7 @@ impl Done {
     }
 }
 
-/// How often the owner has the lock, how many wait before it, or why not.
+/// The owner's reentrant count, the position in the wait queue, or the reason for a failure.
 #[derive(Clone, Copy)]
 enum Detail {
     Count(u32),
@@ -95,7 +98,7 @@ pub(super) async fn operate(asker: Asker<'_>, fields: &Fields) -> Result<Answere
                 let freed = lock::free(&server.app.node, &name, server.app.deadline()).await;
                 freed.map(Done::plain).map_err(|failure| failed("unLock error.", &failure))
             }
-            // Nobody owns it, and nobody is told of it.
+            // This lock type has no owner and no wait queue.
             "RENEW" | "CANCEL_WAIT" => Ok(Done::plain(false)),
             _ => Err(refused("There is no Handler of such operations!")),
         }
@@ -127,15 +130,15 @@ async fn acquire(
     }
 }
 
-/// How long a lock is held; below 0 as long as the server likes.
+/// Parses a lock's TTL. A negative value selects the default.
 fn read_time(time: Option<String>) -> Result<Duration, Refusal> {
-    // The reference fails here: a request that clients do not send.
+    // Nacos also fails on a missing value. SDKs always send one.
     let time = time.and_then(|text| text.parse::<i64>().ok());
     let time = time.ok_or_else(|| refused("expiredTime is missing or not an integer"))?;
     Ok(u64::try_from(time).map_or(DEFAULT, Duration::from_millis).min(LONGEST))
 }
 
-/// A request for a lock with an owner.
+/// A request for a lock that has an owner.
 struct OwnedLockRequest<'a> {
     server: &'a Server,
     connection: &'a Arc<Connection>,

@@ -1,5 +1,5 @@
-//! Services over gRPC: fields of a request to an operation, its outcome to the fields
-//! of an answer. What a connection registered and subscribed to ends with it.
+//! Naming requests over gRPC. Each handler parses the fields, calls a domain operation, and renders
+//! the response. A connection's registrations and subscriptions end when it closes.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -25,22 +25,23 @@ use crate::operations::naming::{NamingError, instances, services};
 use crate::parameters::naming as check;
 use crate::text::fields::{Fields, Unreadable};
 
-/// Services that one connection may publish or subscribe to.
+/// Maximum number of services that one connection may register with, or subscribe to.
 const MOST: usize = 100_000;
-/// Instances of one registration.
+/// Maximum number of instances in a batch registration.
 const MOST_INSTANCES: usize = 10_000;
-/// Who was sent back to say who it is has so long to register again.
+/// Grace period for a client to register again after it was forced to reconnect and authenticate.
 const SENT_BACK_FOR: Duration = Duration::from_secs(15);
-/// A new subscriber's list is pushed to it after this, beside the answer.
+/// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH: Duration = Duration::from_millis(200);
 
-/// Clients that left while this process was stopped, by service, and until when they have time to
-/// register again.
+/// Clients that disconnected while this process was paused or that were forced to reconnect, by
+/// service, each with its deadline to register again.
 #[derive(Debug, Default)]
 pub(super) struct Absent(HashMap<ServiceKey, Vec<(ClientId, Instant)>>);
 
 impl Absent {
-    /// Takes back what they published, as soon as they have registered anew or their time is over.
+    /// Deregisters the old instances of clients that have registered again or whose deadline has
+    /// passed.
     pub(super) fn look(&mut self, node: &Node, now: Instant) {
         self.0.retain(|service, clients| {
             let succeeded = node.naming().succeeded(service);
@@ -57,18 +58,18 @@ impl Absent {
     }
 }
 
-/// What a connection has to do with services.
+/// The registrations and subscriptions of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Services {
     published: HashSet<ServiceKey>,
-    /// With the clusters that it wants.
+    /// The subscribed services, each with its cluster filter.
     subscribed: HashMap<ServiceKey, Filter>,
-    /// Subscribed to lately, and when.
+    /// Recent subscriptions that still need their first push, and when they were made.
     fresh: Vec<(Instant, ServiceKey)>,
 }
 
 impl Services {
-    /// What is wanted of a service, if anything.
+    /// Returns the filter of the subscription to a service, if there is one.
     pub(super) fn wanted(&self, service: &ServiceKey) -> Option<&Filter> {
         self.subscribed.get(service)
     }
@@ -80,7 +81,7 @@ impl Services {
 
 type Reading = Result<Answered, Unreadable>;
 
-/// The names that all these requests have.
+/// The namespace, group and service name that all naming requests have.
 struct SentService<'a> {
     namespace: Cow<'a, str>,
     group: Cow<'a, str>,
@@ -100,7 +101,7 @@ impl<'a> SentService<'a> {
         })
     }
 
-    /// The service, past the check in front of all operations.
+    /// Runs the parameter check and returns the service key.
     fn key(&self) -> Result<ServiceKey, Refusal> {
         let Self { namespace, group, service } = self;
         check::names(namespace, group, service).map_err(invalid)?;
@@ -114,7 +115,8 @@ fn invalid(why: String) -> Refusal {
     Refusal::new(400, format!("Param check invalid:{why}"))
 }
 
-/// What the reference throws: an answer of no particular request.
+/// Returns the error for a case in which Nacos throws an exception. It is sent as a generic
+/// `ErrorResponse`.
 fn thrown(message: impl Into<String>) -> Refusal {
     Refusal { result: 400, error: 400, message: message.into() }
 }
@@ -135,7 +137,7 @@ fn answered(outcome: Result<(), Refusal>, more: impl FnOnce(Object) -> Object) -
     Answered { more: if outcome.is_ok() { more(object) } else { object }, outcome }
 }
 
-/// An instance as clients write it, past the check in front of all operations.
+/// Parses an instance and runs the parameter check on it.
 fn instance(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal>, Unreadable> {
     let (ip, port) = (fields.borrowed("ip")?.unwrap_or_default(), fields.borrowed("port")?);
     let cluster = fields.borrowed("clusterName")?.filter(|name| !name.trim().is_empty());
@@ -167,7 +169,7 @@ fn instance(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal
     Ok(Ok(Instance { ip, port, cluster, weight, enabled, healthy, metadata, id }))
 }
 
-/// The instance that a request is about.
+/// Parses the `instance` field of a request.
 fn given(server: &Server, fields: &Fields) -> Result<Result<Instance, Refusal>, Unreadable> {
     match fields.object("instance")? {
         Some(given) => instance(server, &given),
@@ -198,8 +200,8 @@ pub(super) async fn one(asker: Asker<'_>, fields: &Fields) -> Reading {
     Ok(answered(done.await, |object| object.text("type", &kind)))
 }
 
-/// What a connection does not publish itself may be a persistent instance: clients take it for one of theirs
-/// unless they are told.
+/// Deregisters an instance. If the connection did not register it, tries a persistent instance,
+/// because clients treat instances as ephemeral by default.
 async fn take_back(
     server: &Server,
     connection: &Connection,
@@ -220,8 +222,8 @@ async fn take_back(
     Ok(())
 }
 
-/// Registers under the lock of the connection's services: what ends with it is never left behind. What it has
-/// had of the service and does not name is taken back by that.
+/// Replaces the connection's instances of a service, deregistering those that are not listed. Holds
+/// the connection's `services` lock, so that a concurrent close leaves nothing behind.
 async fn publish(
     server: &Server,
     connection: &Arc<Connection>,
@@ -290,10 +292,11 @@ pub(super) async fn persistent(asker: Asker<'_>, fields: &Fields) -> Reading {
     Ok(answered(done.await, |object| object.text("type", &kind)))
 }
 
-/// `SubscribeServiceRequest`: the answer has the list; whatever changes after it is pushed.
+/// Handles `SubscribeServiceRequest`. The response has the instance list, and later changes are
+/// pushed.
 pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
     let Asker { server, connection, caller } = asker;
-    // The client for C# sends its batches under this name.
+    // The C# SDK sends batch registrations with this request type.
     if fields.borrowed("type")?.as_deref() == Some(REGISTER_MANY) {
         return many(asker, fields).await;
     }
@@ -332,7 +335,7 @@ pub(super) async fn subscribe(asker: Asker<'_>, fields: &Fields) -> Reading {
             Some(false) => {
                 Err(Refusal::new(503, "too many subscriptions on this connection or node"))
             }
-            // Looked up after it is entered: no change falls between.
+            // Read the list after subscribing, so that no change is missed.
             Some(true) => Ok(naming.info(&key, InfoForm::Grpc, &filter)),
         }
     };
@@ -406,9 +409,8 @@ pub(super) async fn list(asker: Asker<'_>, fields: &Fields) -> Reading {
     })
 }
 
-/// Pushes the lists of services that were subscribed to a moment ago: clients that come back after a
-/// lost connection do not look at the answer, and others take an answer that was overtaken by a
-/// push for the newer list.
+/// Pushes the instance lists of recent subscriptions. Clients that resubscribe after a reconnect
+/// ignore the response, and others treat a response that a push overtook as the newer list.
 pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
     let due = connection.with_services(|services| {
         let is_due = |(since, _): &(Instant, ServiceKey)| now >= *since + FIRST_PUSH;
@@ -419,8 +421,8 @@ pub(super) fn push_first_lists(connection: &Connection, now: Instant) {
     }
 }
 
-/// Takes from a connection what its caller may not have any more. Who is sent back to say who it is keeps its
-/// instances meanwhile.
+/// Removes the instances and subscriptions for which the caller has lost permission. An
+/// unauthenticated client is forced to reconnect instead, and keeps its instances meanwhile.
 pub(super) fn judge(server: &Server, connection: &Connection, caller: &Caller) {
     connection.with_services(|services| {
         let is_lost = services.published.iter().any(|service| !caller.may_write(service))
@@ -451,12 +453,12 @@ pub(super) fn judge(server: &Server, connection: &Connection, caller: &Caller) {
     });
 }
 
-/// Takes back all that a connection had of services, when it is gone.
+/// Removes the instances and subscriptions of a closed connection.
 pub(super) fn leave(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
     let grace = if connection.is_sent_back() { SENT_BACK_FOR } else { node.grace() };
-    // When the process ends it is left to the other nodes.
+    // During shutdown, the other nodes clean up these instances.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
         if grace.is_zero() {
             let service = Allowed::by_server(service.clone());

@@ -1,9 +1,10 @@
-//! What one connection is still to be told: bounded, each key at most once, at most one notice of
-//! a key under way. A lost acknowledgement is tried again, later and later.
+//! The bounded queue of pending pushes of one connection. Each key is queued at most once and has
+//! at most one notification in flight. Unacknowledged notifications are retried with increasing
+//! delays.
 //!
-//! An acknowledgement does not say that a client has acted: those for Go, Python and C# forget
-//! a notice that comes while they listen or read. One that neither listens to the key again nor
-//! reads it is told again.
+//! An acknowledgment does not prove that the client acted: the Go, Python and C# SDKs drop a
+//! notification that arrives while they listen or read. A client that neither listens to the key
+//! again nor reads it is notified again.
 
 pub(super) mod matching;
 pub(super) mod topic;
@@ -25,114 +26,115 @@ use self::topic::{Module, Topic};
 use super::http2::Message;
 use super::wire::{Object, push};
 
-/// For an acknowledgement of a notice.
+/// Timeout for the acknowledgment of a notification.
 const NOTICE_LIMIT: Duration = Duration::from_secs(3);
-/// For an acknowledgement of "are you there?".
+/// Timeout for the response to a liveness check (`ClientDetectionRequest`).
 const DETECTION_LIMIT: Duration = Duration::from_secs(5);
-/// Without a sign of life, before it is asked for.
+/// Idle time after which a liveness check is sent.
 const IDLE: Duration = Duration::from_secs(20);
-/// The first retry comes after this, each further one after as much more.
+/// Delay of the first retry. Each further retry waits this much longer.
 const RETRY_STEP: Duration = Duration::from_secs(2);
-/// For a client to act on a notice; twice as long after each further one.
+/// Time for a client to act on a notification. It doubles with each repetition.
 const ACT_LIMIT: Duration = Duration::from_secs(1);
-/// Notices of one change that a client may take without acting.
+/// Maximum number of notifications of one change to a client that acknowledges but does not act.
 const MAX_TOLD: u32 = 3;
-/// Notices of one key without an acknowledgement before the connection is given up.
+/// Maximum number of unacknowledged notifications of a key before the connection is closed.
 const MAX_TRIES: u32 = 50;
-/// Other pushes that may wait: a client that takes none is given up.
+/// Maximum number of queued control pushes. A client that reads none of them is disconnected.
 const MAX_CONTROL: usize = 16;
-/// Questions that may wait for their answers.
+/// Maximum number of requests to the client that await a response.
 const MAX_QUESTIONS: usize = 16;
 
-/// How a client named the public namespace, which notices must repeat.
+/// The client omitted the namespace to mean `public`, so notifications must omit it too.
 pub(super) const TENANT_ABSENT: u8 = 0;
-/// It named a namespace, whichever.
+/// The client sent a namespace.
 pub(super) const TENANT_NAMED: u8 = 1;
 
 #[derive(Debug)]
 struct Notice {
     tag: u8,
     tries: u32,
-    /// How often this change was acknowledged.
+    /// Number of times that this change has been acknowledged.
     told: u32,
     stage: PushStage,
-    /// Of a push that was not acknowledged in time: it may be still.
+    /// The ID of a timed-out push whose acknowledgment may still arrive.
     late: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PushStage {
     Queued,
-    /// `again`: the key changed meanwhile. `acted`: the client did what it does when it hears.
+    /// In flight. `again` is set if the key changed since, and `acted` if the client has read the
+    /// key or listened to it again.
     Sent {
         id: u64,
         at: Instant,
         again: bool,
         acted: bool,
     },
-    /// Not acknowledged: to be tried again.
+    /// Not acknowledged, and waiting for a retry.
     Waiting {
         until: Instant,
     },
-    /// Acknowledged: told again, unless the client acts.
+    /// Acknowledged. The notification is repeated unless the client acts first.
     Told {
         until: Instant,
     },
 }
 
-/// What a push says is looked up when it goes out.
+/// The source of a push's content, which is read when the push is sent.
 pub(super) trait Facts {
-    /// Whether a configuration or a service is there.
+    /// Returns whether a config or service exists.
     fn exists(&self, topic: &Topic) -> bool;
-    /// The list of a service for this client; `None` when it wants none.
+    /// Returns a service's instance list for this client, or `None` if it is not subscribed.
     fn info(&self, service: &ServiceKey) -> Option<Bytes>;
 }
 
-/// A pattern, as the client wrote it.
+/// A fuzzy watch pattern, as the client sent it.
 pub(super) type Watched = (Module, Arc<str>);
 
-/// What an acknowledgement is of.
+/// The subject of an in-flight push.
 #[derive(Debug)]
 enum SentPush {
     Notice(Topic),
     Matching(Watched),
 }
 
-/// What a look at a connection said.
+/// The result of checking a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Fine,
-    /// It is to be closed, and why.
+    /// The connection must be closed for the given reason.
     GiveUp(&'static str),
 }
 
-/// The waiting pushes of one connection.
+/// The pending pushes of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// Whether the client is one that forgets notices.
+    /// Whether the client's SDK may drop notifications.
     pub(super) is_forgetful: bool,
-    /// Whether it takes one notice at a time.
+    /// Whether the client accepts only one notification at a time.
     pub(super) is_one_by_one: bool,
     control: VecDeque<Message>,
     queue: VecDeque<Topic>,
-    // Trees: mostly there is one or none, and these hash nothing.
+    // B-trees avoid hashing, and these maps usually have at most one entry.
     notices: BTreeMap<Topic, Notice>,
     sent: BTreeMap<u64, SentPush>,
     matching: BTreeMap<Watched, Matching>,
-    /// What the client was asked, and who waits for the answer.
+    /// Requests to the client, each with the channel that awaits its response.
     questions: Vec<(u64, oneshot::Sender<Bytes>)>,
     detection: Option<(u64, Instant)>,
-    /// Of the stream that takes what is here.
+    /// Wakes the stream that sends the pushes.
     waker: Option<Waker>,
 }
 
 impl Outbox {
-    /// A key changed. Gives whom to wake.
+    /// Queues a notification for a changed config. Returns the waker to call.
     pub(super) fn changed(&mut self, key: &GroupKey, tag: u8) -> Option<Waker> {
         self.note(Topic::Config(key.clone()), tag)
     }
 
-    /// A service changed. Gives whom to wake.
+    /// Queues a notification for a changed service. Returns the waker to call.
     pub(super) fn service_changed(&mut self, service: &ServiceKey) -> Option<Waker> {
         self.note(Topic::Service(service.clone()), TENANT_NAMED)
     }
@@ -143,7 +145,7 @@ impl Outbox {
                 (*again, *told, *tries) = (true, 0, 0);
                 None
             }
-            // What is new does not wait for the next try of what was not taken.
+            // A new change is sent immediately instead of waiting for the retry of an earlier one.
             Some(notice) => {
                 (notice.told, notice.tries) = (0, 0);
                 if notice.stage == PushStage::Queued {
@@ -163,7 +165,8 @@ impl Outbox {
         }
     }
 
-    /// The client listens to a key again, or reads it: it has what it was told of. Whether there was a notice.
+    /// Records that the client read a key or listened to it again, so it has the change. Returns
+    /// whether a notification was pending.
     pub(super) fn acted(&mut self, key: &GroupKey) -> bool {
         if self.notices.is_empty() {
             return false;
@@ -178,7 +181,7 @@ impl Outbox {
         true
     }
 
-    /// Forgets what is not sent of a key that nobody listens to any more.
+    /// Discards the pending notification for a key that the client no longer listens to.
     pub(super) fn forget(&mut self, key: &GroupKey) {
         if let Some(notice) = self.notices.remove(&Topic::Config(key.clone())) {
             let sent = if let PushStage::Sent { id, .. } = notice.stage { Some(id) } else { None };
@@ -186,8 +189,8 @@ impl Outbox {
         }
     }
 
-    /// The client watches a pattern and says what it knows of it; what was to be told before is
-    /// forgotten, but for what is under way to it.
+    /// Starts a fuzzy watch with the keys that the client knows. Discards the pattern's queued
+    /// pushes, but treats the keys in flight as known.
     pub(super) fn watch(&mut self, pattern: &Watched, mut known: BTreeSet<Topic>, is_first: bool) {
         if let Some(before) = self.unwatch(pattern) {
             known.extend(before.under_way().cloned());
@@ -195,7 +198,7 @@ impl Outbox {
         self.matching.insert(pattern.clone(), Matching::new(pattern.0, known, is_first));
     }
 
-    /// The client watches a pattern no longer.
+    /// Ends a fuzzy watch.
     pub(super) fn unwatch(&mut self, pattern: &Watched) -> Option<Matching> {
         let before = self.matching.remove(pattern)?;
         if let Some(id) = before.sent() {
@@ -204,8 +207,8 @@ impl Outbox {
         Some(before)
     }
 
-    /// Something happened to what matches a pattern, of which `note` takes notice. False when that was too much:
-    /// the pattern is to be compared anew.
+    /// Applies `note` to a pattern's state. Returns false if too many keys are queued and the
+    /// pattern needs a full comparison.
     pub(super) fn matched(
         &mut self,
         pattern: &Watched,
@@ -216,7 +219,7 @@ impl Outbox {
         is_fine
     }
 
-    /// Asks the client something; false when too much waits.
+    /// Queues a request to the client. Returns false if too many are pending.
     pub(super) fn ask(
         &mut self,
         id: u64,
@@ -231,17 +234,17 @@ impl Outbox {
         true
     }
 
-    /// Hands an answer to who waits for it; true when somebody did.
+    /// Passes a client's response to the waiting request, and returns whether there was one.
     pub(super) fn answered(&mut self, id: u64, body: &Bytes) -> bool {
         let Some(at) = self.questions.iter().position(|(asked, _)| *asked == id) else {
             return false;
         };
-        // Who asked may have gone.
+        // The requester may have timed out.
         drop(self.questions.swap_remove(at).1.send(body.clone()));
         true
     }
 
-    /// Another push; false when too many wait.
+    /// Queues a control push. Returns false if the queue is full.
     pub(super) fn control(&mut self, message: Message) -> bool {
         if self.control.len() >= MAX_CONTROL {
             return false;
@@ -251,9 +254,9 @@ impl Outbox {
         true
     }
 
-    /// Nothing goes out until `waker` is used.
+    /// Registers `waker` to be called when there is something to send.
     pub(super) fn wait(&mut self, waker: &Waker) {
-        // An empty tree may still hold room for eleven.
+        // An empty B-tree may still hold a node for eleven entries, so free it.
         if self.notices.is_empty() {
             self.notices = BTreeMap::new();
         }
@@ -272,7 +275,7 @@ impl Outbox {
         }
     }
 
-    /// What goes next. `id` numbers pushes that are acknowledged.
+    /// Returns the next push. `id` allocates the IDs of pushes that expect an acknowledgment.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -288,7 +291,7 @@ impl Outbox {
             return None;
         }
         while let Some(topic) = self.queue.pop_front() {
-            // One that was forgotten meanwhile is passed over.
+            // Skip a notification that was discarded after it was queued.
             let Some(notice) = self.notices.get_mut(&topic) else { continue };
             if notice.stage != PushStage::Queued {
                 continue;
@@ -317,7 +320,7 @@ impl Outbox {
         None
     }
 
-    /// The client acknowledged a push, or refused it.
+    /// Handles the client's acknowledgment or rejection of a push.
     pub(super) fn acknowledged(&mut self, id: u64, is_success: bool, now: Instant) {
         if self.is_one_by_one {
             self.wake();
@@ -368,8 +371,8 @@ impl Outbox {
         }
     }
 
-    /// Looks at the clock: what was not acknowledged, whether it is there at all. `active` is
-    /// when the client last gave a sign of life. Gives how many notices were lost, too.
+    /// Handles acknowledgment timeouts, retries and liveness checks. `active` is the time of the
+    /// client's last activity. Also returns the number of notifications that timed out.
     pub(super) fn look(
         &mut self,
         now: Instant,
@@ -382,7 +385,7 @@ impl Outbox {
             match notice.stage {
                 PushStage::Sent { id, at, again, .. } if now >= at + NOTICE_LIMIT => {
                     lost += 1;
-                    // A late acknowledgement is of no use when the key changed meanwhile.
+                    // A late acknowledgment is useless if the key has changed since.
                     if again {
                         self.sent.remove(&id);
                     } else {
@@ -440,8 +443,9 @@ impl Outbox {
         (Verdict::Fine, lost)
     }
 
-    /// Tells one change again to a client that did not act; false when there is none. One at a time,
-    /// for a client that loses notices loses them while it acts on another.
+    /// Repeats one notification that the client has not acted on, or returns false if there is
+    /// none. Sends only one at a time, because these clients drop notifications while they act on
+    /// another.
     pub(super) fn tell_again(&mut self, now: Instant) -> bool {
         let is_due =
             |notice: &Notice| matches!(notice.stage, PushStage::Told { until } if now >= until);
@@ -455,18 +459,18 @@ impl Outbox {
         true
     }
 
-    /// Whether a notice of a key waits or is not acknowledged.
+    /// Returns whether a notification for the key is queued or unacknowledged.
     pub(super) fn is_waiting(&self, key: &GroupKey) -> bool {
         self.notices.get(&Topic::Config(key.clone())).is_some_and(|notice| notice.told == 0)
     }
 
-    /// Notices that wait or are not acknowledged.
+    /// Returns the number of queued or unacknowledged notifications.
     pub(super) fn len(&self) -> usize {
         self.notices.values().filter(|notice| notice.told == 0).count()
     }
 }
 
-/// Type and fields of a notice; `None` when there is nothing to say any more.
+/// Returns the type and fields of a notification, or `None` if it is no longer needed.
 fn written(
     topic: &Topic,
     tag: u8,

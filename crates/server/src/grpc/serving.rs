@@ -1,6 +1,5 @@
-//! Serves one connection, as one future: what comes is read, asked for and answered where it is,
-//! and what it makes wait does not keep the rest from being served. No task, no timer and no buffer
-//! for a connection at rest.
+//! Serves one connection in a single future. Requests are read and handled inline, and one that has
+//! to wait does not block the others. An idle connection needs no extra task, timer or buffer.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -26,52 +25,54 @@ use super::wire::{Payload, Refusal};
 use super::{Server, unary};
 use crate::budget::{Budget, Share};
 
-/// Read at one time; a frame of the largest size mostly fits.
+/// Size of one socket read. A maximum-size frame nearly fits.
 const READ: usize = 16 * 1024;
-/// Rounds of reading and writing before others get their turn.
+/// Number of read and write rounds before the task yields.
 const TURN: usize = 8;
-/// Streams of one connection on which it is told things: one is, others take its place when it ends.
+/// Maximum number of push streams per connection. One is active, and another takes over when it
+/// ends.
 const MAX_PUSH_STREAMS: usize = 16;
-/// Requests of one connection that are worked on at one time. Others wait.
+/// Maximum number of concurrently handled requests per connection. Further requests wait.
 const MAX_ANSWERING: usize = 128;
-/// Bytes of answers that a client does not take, before requests wait for it.
-/// More than the largest answer: others do not wait for one.
+/// Maximum unsent response bytes before new requests wait. It exceeds the largest response, so a
+/// single response never blocks others.
 const MAX_UNSENT: usize = 16 * 1024 * 1024;
-/// What a connection that is to be closed gets to answer what is under way: as long as over HTTP.
+/// Grace period for in-flight requests when a connection closes, the same as for HTTP.
 const LAST_WORDS: Duration = Duration::from_secs(6);
 
-/// What the type of every request of gRPC begins with.
+/// The prefix of every gRPC content type.
 const GRPC: &str = "application/grpc";
 
-/// A connection and what is under way on it.
+/// A connection and its in-flight requests.
 pub(super) struct Serving<S> {
     socket: S,
     server: Server,
     connection: Arc<Connection>,
     http2: Http2,
-    /// The beginning of a frame.
+    /// The received part of an incomplete frame.
     input: BytesMut,
     calls: Vec<Call>,
-    /// Requests that have come whole. They wait while too much is unsent or under way.
+    /// Complete requests that wait because too many bytes are unsent or too many requests are in
+    /// flight.
     asked: VecDeque<Received>,
-    /// Those that take longer. One that the client has given up is brought to its end, and counts
-    /// until then.
+    /// Requests that could not complete immediately. A canceled request runs to completion and
+    /// counts against the limit until then.
     answering: FuturesUnordered<PendingAnswer>,
-    /// Bytes of answers that the client did not take when it was looked at last.
+    /// Unsent response bytes at the last check.
     unsent: usize,
 }
 
-/// A stream on which the client still sends, or is told things.
+/// A stream that is still receiving a request, or that carries pushes.
 struct Call {
     stream: u32,
     inbound: Inbound,
-    /// Since when there is a part of a message.
+    /// Since when a message has been incomplete.
     half_since: Option<Instant>,
     to: To,
 }
 
 enum To {
-    /// One request, when it has come.
+    /// A unary call, with its request once that has arrived.
     Ask(Option<Box<Payload>>),
     Listen(PushStream),
 }
@@ -112,10 +113,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         }
     }
 
-    /// Serves until the client goes, or the connection is to end.
+    /// Serves until the client disconnects or the connection is closed.
     ///
     /// # Errors
-    /// The connection broke, or the client did what it must not.
+    /// Fails on an I/O error or a protocol violation.
     pub(super) async fn serve(&mut self) -> io::Result<()> {
         let is_closing = poll_fn(|context| {
             if self.connection.poll_closing(context) {
@@ -129,7 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         Ok(())
     }
 
-    /// Answers what is under way, and ends the connection.
+    /// Completes the in-flight requests and closes the connection.
     async fn part(&mut self) -> io::Result<()> {
         self.http2.part();
         for call in &mut self.calls {
@@ -163,11 +164,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
             };
             self.answer(context);
             let (http2, calls) = (&mut self.http2, self.calls.len());
-            // First what is left of before: who has a message waiting is not asked for another.
+            // Flush first, because a stream with an unsent message takes no new push.
             http2.advance();
             self.calls.retain_mut(|call| call.tell(http2, context));
             http2.advance();
-            // When a stream of pushes has ended, another takes them over.
+            // If a push stream has ended, poll again so that another one takes over.
             has_said_all = !http2.is_full() && http2.unsent() == 0 && self.calls.len() == calls;
             let is_written = !http2.out.is_empty() && self.write(context)?.is_ready();
             if !is_read && (has_said_all || !is_written) {
@@ -180,7 +181,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         Poll::Pending
     }
 
-    /// For whoever looks at all connections: half a message, and an answer that is not taken.
+    /// Reports incomplete messages and stalled responses to the maintenance task.
     fn note_what_waits(&mut self) {
         let half_since = self.calls.iter().filter_map(|call| call.half_since).min();
         let unsent = self.http2.unsent();
@@ -189,7 +190,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         self.connection.note_what_waits(half_since, unsent > 0, is_moving);
     }
 
-    /// Reads once, and takes in what has come whole; 0: that was all.
+    /// Reads from the socket once and processes the complete frames. Returns 0 at end of stream.
     fn read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.http2.is_full() {
             return Poll::Pending;
@@ -212,7 +213,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         };
         if let Err(reason) = taken {
             self.http2.leave(reason);
-            // As far as it goes at once: who breaks the rules may not hear which.
+            // Send GOAWAY on a best-effort basis, without waiting for a misbehaving client.
             let _as_far = self.write(context)?;
             let error = io::Error::new(io::ErrorKind::InvalidData, format!("{reason:?}"));
             return Poll::Ready(Err(error));
@@ -220,7 +221,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         Poll::Ready(Ok(read.len()))
     }
 
-    /// Gives back the beginning of a frame that has not come whole.
+    /// Processes the complete frames, and returns the bytes of a trailing incomplete one.
     fn take_in<'a>(&mut self, mut input: &'a [u8]) -> Result<&'a [u8], Reason> {
         while let Some(event) = self.http2.receive(&mut input)? {
             match event {
@@ -262,7 +263,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
         };
         let inbound = Inbound::new(&head.encoding)?;
         if matches!(to, To::Listen(_)) {
-            // Clients wait for the head before they say anything.
+            // Clients wait for the response headers before they send anything.
             self.http2.begin(stream);
         }
         self.calls.push(Call { stream, inbound, half_since: None, to });
@@ -270,7 +271,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
     }
 
     fn data(&mut self, stream: u32, bytes: &[u8], is_over: bool) {
-        // Of one that has ended meanwhile.
+        // Ignore data for a stream that has already ended.
         let Some(at) = self.calls.iter().position(|call| call.stream == stream) else { return };
         let Some(call) = self.calls.get_mut(at) else { return };
         let taken = {
@@ -320,7 +321,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
     fn begin(&mut self, asked: Received, context: &mut Context<'_>) {
         let Received { stream, payload, share } = asked;
         let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
-        // A panic ends this request alone: the connection has others, and the client's instances.
+        // A panic fails only this request. The connection has other requests and owns the client's
+        // instances.
         let panics = self.server.app.metrics.panics.clone();
         let mut answer = Box::pin(async move {
             let answer = unary::answer_to(&server, &connection, *payload);
@@ -329,7 +331,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
                 Refusal::new(500, "internal error while handling the request").error_response()
             })
         });
-        // Most are ready at once.
+        // Most responses are ready immediately.
         match answer.as_mut().poll(context) {
             Poll::Ready(message) => self.http2.answer(stream, message),
             Poll::Pending => self.answering.push(PendingAnswer { stream, answer, _share: share }),
@@ -350,8 +352,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Serving<S> {
     }
 }
 
-/// A browser can be made to send anything by a page; it says then where that is from. No client of gRPC does, and
-/// each of them says that it is one.
+/// Rejects requests from web pages. A page can make a browser send anything, but the browser then
+/// adds `Origin`. gRPC clients never send that header, and always send a gRPC content type.
 fn refuse_pages(head: &Head) -> Result<(), Status> {
     if head.has_origin {
         return Err(Status::new(
@@ -369,7 +371,7 @@ fn refuse_pages(head: &Head) -> Result<(), Status> {
 }
 
 impl Call {
-    /// Takes in the messages that have come whole.
+    /// Processes the complete messages in the buffer.
     fn take_in(&mut self, budget: &Budget) -> Result<(), Status> {
         while let Some(payload) = self.inbound.next(budget)? {
             self.half_since = None;
@@ -389,7 +391,8 @@ impl Call {
         Ok(())
     }
 
-    /// Tells the client what it is to hear, as long as it takes it; false when that has ended.
+    /// Sends pending pushes while flow control allows. Returns false when the push stream has
+    /// ended.
     fn tell(&mut self, http2: &mut Http2, context: &mut Context<'_>) -> bool {
         let To::Listen(pushes) = &mut self.to else { return true };
         while http2.takes_more(self.stream) {

@@ -1,12 +1,12 @@
-//! How a call ends: well, or with a code of gRPC. Failures of requests are answers like any other;
-//! these codes are for calls that do not get as far.
+//! gRPC status codes. A failed Nacos request gets a normal response, so these codes are only for
+//! calls that fail before reaching a handler.
 
 use std::fmt::Write as _;
 
-/// Longest text of a status that is sent.
+/// Maximum length of a status message in bytes, before encoding.
 const MAX_TEXT: usize = 1024;
 
-/// Codes of gRPC, as far as they are used.
+/// The gRPC status codes in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum GrpcCode {
     PermissionDenied = 7,
@@ -16,7 +16,7 @@ pub(super) enum GrpcCode {
     Unavailable = 14,
 }
 
-/// Why a call ends without an answer.
+/// The error status of a call that ends without a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Status {
     pub(super) code: GrpcCode,
@@ -28,13 +28,13 @@ impl Status {
         Self { code, message: message.into() }
     }
 
-    /// The text as a field of a head may have it: other than printable ASCII in percent-encoding.
+    /// Encodes the message for `grpc-message`, percent-encoding all but printable ASCII.
     pub(super) fn encoded(&self) -> String {
         let mut text = String::new();
         for byte in self.message.bytes().take(MAX_TEXT) {
             match byte {
                 b' '..=b'~' if byte != b'%' => text.push(char::from(byte)),
-                // Into memory: it cannot fail.
+                // Writing to a `String` cannot fail.
                 _ => drop(write!(text, "%{byte:02X}")),
             }
         }

@@ -1,5 +1,5 @@
-//! The stream of one connection: what the client sends on it is taken in while what it is to be
-//! told goes out. One future does both, so a connection needs no further task.
+//! The bidirectional stream of a connection, which receives the setup and acknowledgments and sends
+//! pushes. One future does both, so a connection needs no extra task.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use super::{Server, fuzzy};
 use crate::naming::info::InfoForm;
 use crate::text::fields::{Fields, Unreadable};
 
-/// What goes to the client.
+/// The server side of a bidirectional stream.
 pub(super) struct PushStream {
     server: Server,
     connection: Arc<Connection>,
     number: u32,
-    /// For this stream alone.
+    /// Pushes for this stream only, which bypass the connection's outbox.
     own: VecDeque<Message>,
     is_over: bool,
 }
@@ -38,12 +38,13 @@ impl PushStream {
         Self { server, connection, number, own: VecDeque::new(), is_over }
     }
 
-    /// This side ends as the client's half did, or with the connection.
+    /// Ends the stream, because the client ended its half or the connection is closing.
     pub(super) const fn end(&mut self) {
         self.is_over = true;
     }
 
-    /// How it ends. The client for Python looks for another server only when it ends badly.
+    /// Returns the final status. The Python SDK switches servers only if the stream ends with an
+    /// error.
     pub(super) fn ending(&self) -> Result<(), Status> {
         if self.connection.is_closing() && self.connection.is_of(&["Nacos-Python-Client"]) {
             return Err(Status::new(GrpcCode::Unavailable, "the server is closing the connection"));
@@ -51,14 +52,14 @@ impl PushStream {
         Ok(())
     }
 
-    /// Takes in what the client says.
+    /// Handles a message from the client.
     pub(super) fn received(&mut self, payload: Payload) {
         if self.is_over {
             return;
         }
         let (metadata, body) = parts(payload);
         if metadata.r#type == "ConnectionSetupRequest" {
-            // What cannot be read is ignored, as the reference does.
+            // Like Nacos, ignore a malformed setup.
             if let Ok(setup) = read_setup(&body, metadata.client_ip) {
                 self.set_up(setup);
             }
@@ -68,7 +69,7 @@ impl PushStream {
         }
     }
 
-    /// What goes next; nothing when the stream is to end.
+    /// Polls for the next push. Returns `None` when the stream has ended.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Message>> {
         if self.is_over {
             return Poll::Ready(None);
@@ -97,12 +98,12 @@ impl PushStream {
 
     fn set_up(&mut self, (setup, negotiates): (Setup, bool)) {
         if !self.server.app.node.has_started() || !self.server.admit(&self.connection, setup) {
-            // Without a word, as the reference: the client tries another server.
+            // Like Nacos, close without a message. The client then tries another server.
             self.is_over = true;
             self.connection.close();
             return;
         }
-        // Once is enough for a client that does not take it.
+        // Queue at most one acknowledgment for a client that is not reading.
         if negotiates && self.own.is_empty() {
             // An absent key is not the same as `false`: Java 3.2 then sends the request, receives an
             // error and marks the whole connection unhealthy.
@@ -128,10 +129,10 @@ impl PushStream {
     }
 }
 
-/// Bytes of a setup: all that a client says of itself is kept as long as it is connected.
+/// Maximum size of a setup request in bytes. Its data is kept for the life of the connection.
 const MAX_SETUP: usize = 16 * 1024;
 
-/// A setup, and whether the client negotiates abilities.
+/// Parses a setup request. Also returns whether the client negotiates abilities.
 fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), Unreadable> {
     if body.len() + client_ip.len() > MAX_SETUP {
         return Err(Unreadable::Malformed);
@@ -144,7 +145,7 @@ fn read_setup(body: &Bytes, client_ip: String) -> Result<(Setup, bool), Unreadab
     let tag = label(&labels, "app_Vipserver-Tag");
     let app = label(&labels, "AppName");
     let gray = Labels::new(&client_ip, tag).of_app(app);
-    // Most clients have this for whoever says nothing.
+    // Most SDKs send `unknown` if the application sets no name.
     let of_app = Some(app).filter(|app| !["", "unknown"].contains(app));
     let of_app = of_app.map(|app| short(format!("{version} {app}")).into());
     let negotiates = fields.object("abilityTable")?.is_some();
@@ -156,13 +157,13 @@ fn label<'a>(labels: &'a [(String, String)], name: &str) -> &'a str {
     labels.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
 }
 
-/// A text that each subscription of its client has a copy of.
+/// Truncates a client string to 128 characters, because each subscription keeps a copy.
 pub(super) fn short(text: String) -> String {
     const MOST: usize = 128;
     if text.len() <= MOST { text } else { text.chars().take(MOST).collect() }
 }
 
-/// Looks up what pushes say.
+/// Looks up the content of pushes.
 struct PushLookup<'a> {
     server: &'a Server,
     connection: &'a Connection,

@@ -1,5 +1,5 @@
-//! Unary requests, in the reference's order of checks. A failure is an answer like any other: the
-//! reference never uses the codes of gRPC for them.
+//! Unary requests, with checks in Nacos's order. A failure is a normal response, because Nacos
+//! never uses gRPC status codes for them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,11 +18,11 @@ use crate::budget::{COUNTED_BYTES, Share};
 use crate::rate::OVER_RATE;
 use crate::text::fields::{Fields, Unreadable};
 
-/// Answers that say "too much" come so late, so that clients do not ask in a loop.
+/// Delay of overload responses, which keeps clients from retrying in a tight loop.
 const THROTTLE: Duration = Duration::from_secs(1);
 const OVER_THRESHOLD: u64 = 503;
 
-/// What is asked for. Those of other modules are added here.
+/// The supported request types. Add the types of new modules here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestKind {
     Health,
@@ -62,7 +62,7 @@ impl RequestKind {
         })
     }
 
-    /// What it needs, before a field of it is read.
+    /// Returns the permission that is checked before any field is read.
     const fn need(self) -> Need {
         match self {
             Self::Health => Need::Open,
@@ -79,7 +79,7 @@ impl RequestKind {
         }
     }
 
-    /// The answer's type: also of a refusal by a check or by the operation.
+    /// Returns the response type, which is also used for validation and operation errors.
     const fn response(self) -> &'static str {
         match self {
             Self::Health => "HealthCheckResponse",
@@ -99,7 +99,7 @@ impl RequestKind {
     }
 }
 
-/// Between members of the reference, on a port of their own.
+/// Request types that Nacos members send to each other on a separate port.
 const INNER: [&str; 5] = [
     "ServerLoaderInfoRequest",
     "ServerReloadRequest",
@@ -108,15 +108,15 @@ const INNER: [&str; 5] = [
     "ConfigChangeClusterSyncRequest",
 ];
 
-/// What an operation found out, to be put after the fields that all answers have.
+/// The outcome of a handler and its response body.
 #[derive(Debug)]
 pub(super) struct Answered {
     pub(super) outcome: Result<(), Refusal>,
-    /// Adds the fields of this answer.
+    /// The response fields so far. `success` is appended later.
     pub(super) more: Object,
 }
 
-/// Who asks, and by which connection.
+/// The context of a request: the server, the connection and the caller.
 #[derive(Clone, Copy)]
 pub(super) struct Asker<'a> {
     pub(super) server: &'a Server,
@@ -124,7 +124,7 @@ pub(super) struct Asker<'a> {
     pub(super) caller: &'a Caller,
 }
 
-/// Who asks by what the request says, or by what the last one said that needed somebody.
+/// Authenticates the request's credentials, and records the caller on the connection.
 async fn caller_of(
     server: &Server,
     connection: &Connection,
@@ -164,11 +164,11 @@ fn refused(kind: RequestKind, refusal: Refusal) -> Answered {
     Answered { outcome, more }
 }
 
-/// Above this, reading a request and writing an answer take long enough (0.5 ms and more) to leave the request
-/// threads.
+/// Size above which parsing a request or building a response takes long enough (0.5 ms or more) to
+/// move off the request threads.
 pub(super) const LARGE_BYTES: usize = 256 * 1024;
 
-/// Reads a request here, or on a thread of its own when it is large.
+/// Runs `read` inline, or on a blocking thread if the request is large.
 pub(super) async fn off_thread<T: Send + 'static>(
     bytes: usize,
     read: impl FnOnce() -> Result<T, Unreadable> + Send + 'static,
@@ -179,7 +179,7 @@ pub(super) async fn off_thread<T: Send + 'static>(
     Box::pin(tokio::task::spawn_blocking(read)).await.unwrap_or(Err(Unreadable::Malformed))
 }
 
-/// Answers one request.
+/// Handles one unary request.
 pub(super) async fn answer_to(
     server: &Server,
     connection: &Arc<Connection>,
@@ -191,13 +191,13 @@ pub(super) async fn answer_to(
         let message = format!(" invoke {name} from sdk is forbidden");
         return Refusal::new(502, message).error_response();
     }
-    // Until then clients are sent elsewhere.
+    // This error makes clients try another node until this one has started.
     if !server.app.node.has_started() || server.app.access.stance() == Stance::Starting {
         let message = "Server is starting,please try later.";
         return Refusal::new(300, message).error_response();
     }
     if name == "ServerCheckRequest" {
-        // One of the clients for Rust gives no other sign of life.
+        // One Rust SDK sends no other heartbeat.
         connection.touch();
         let object = Object::response(&Ok(()))
             .text("connectionId", &connection.id)
@@ -208,8 +208,9 @@ pub(super) async fn answer_to(
         return Refusal::new(302, "RequestHandler Not Found").error_response();
     };
     if connection.setup().is_none() && !Box::pin(connection.is_set_up_soon()).await {
-        // To clients for Python and Go a code from 300 to 399 says that all is well. Who asks again has
-        // lost its connection without noticing: the node was back too soon.
+        // The Python and Go SDKs treat codes 300 to 399 as healthy. A repeated health check means
+        // that the client missed its disconnect because the node restarted too quickly, so return
+        // 500.
         let is_unaware = matches!(kind, RequestKind::Health) && connection.was_asked_unregistered();
         let code = if is_unaware { 500 } else { 301 };
         return Refusal::new(code, "Connection is unregistered.").error_response();
@@ -246,8 +247,8 @@ pub(super) async fn answer_to(
     }
 }
 
-/// A large content is in memory once for each who reads it, until that one has taken it: beyond a bound the
-/// next waits. It is looked up anew after the wait.
+/// Responds with a large config. Each reader has its own copy in memory until it is sent, so
+/// readers wait when the budget is exhausted. The config is read again after the wait.
 async fn answer_large(asker: Asker<'_>, query: ConfigQuery, bytes: usize) -> Message {
     let Asker { server, connection, caller: _ } = asker;
     let Some(share) = server.app.answers.wait(bytes, server.app.deadline()).await else {
@@ -262,7 +263,7 @@ fn crowded() -> Message {
     Refusal::new(503, "too many large responses in flight, try again later").error_response()
 }
 
-/// `share` is what was taken for the answer already.
+/// Encodes a handler's result. `share` is the memory already reserved for the response.
 async fn written(
     server: &Server,
     kind: RequestKind,
@@ -270,7 +271,7 @@ async fn written(
     mut share: Share,
 ) -> Message {
     match read {
-        // What the reference throws has no answer of its own.
+        // Where Nacos throws an exception, it sends a generic `ErrorResponse`.
         Ok(Answered { outcome: Err(refusal), .. }) if refusal.result != 500 => {
             refusal.error_response()
         }
@@ -299,7 +300,7 @@ async fn written(
 
 async fn handle(asker: Asker<'_>, kind: RequestKind, fields: Fields) -> Message {
     let Asker { server, connection, caller } = asker;
-    // What has to wait gets memory of its own: most requests do not, and what they take stays small.
+    // Box the handlers that wait, so that the future stays small for the majority that do not.
     let answered = match kind {
         RequestKind::Health => Ok(Answered { outcome: Ok(()), more: Object::response(&Ok(())) }),
         RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {

@@ -1,4 +1,4 @@
-//! Payloads: a type name and JSON in a frozen envelope.
+//! Nacos's gRPC payloads: a type name and a JSON body in a fixed protobuf envelope.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use prost::{encode_length_delimiter, length_delimiter_len};
@@ -14,7 +14,8 @@ mod generated {
 
 pub(crate) use self::generated::{Metadata, Payload};
 
-/// Fields of `proto/nacos.proto` as they begin: number, and that a length follows.
+/// The tag bytes of the fields in `proto/nacos.proto`: the field number and the length-delimited
+/// wire type.
 mod field {
     pub(super) const METADATA: u8 = 2 << 3 | 2;
     pub(super) const TYPE: u8 = 3 << 3 | 2;
@@ -23,24 +24,24 @@ mod field {
     pub(super) const VALUE: u8 = 2 << 3 | 2;
 }
 
-/// What a client's message is, and its body.
+/// Splits a payload into its metadata and body.
 pub(crate) fn parts(payload: Payload) -> (Metadata, Bytes) {
     let body = payload.body.map(|body| body.value).unwrap_or_default();
     (payload.metadata.unwrap_or_default(), body)
 }
 
-/// An answer as a message of gRPC: its metadata has the type alone.
+/// Encodes a response as a gRPC message. Its metadata has only the type.
 pub(crate) fn answer(kind: &str, json: Object) -> Message {
     message(kind, "", json)
 }
 
-/// A push: its metadata names this server's address, too.
+/// Encodes a push as a gRPC message. Its metadata also has this server's address.
 pub(crate) fn push(kind: &str, server_ip: &str, json: Object) -> Message {
     message(kind, server_ip, json)
 }
 
-/// A payload, not compressed, its length before it. Written in one go, for each client that is told
-/// of a change gets its own, but for what is large and the same for all.
+/// Encodes an uncompressed, length-prefixed payload in one pass. Every notified client gets its own
+/// message, except for a large part that all of them share.
 fn message(kind: &str, client_ip: &str, json: Object) -> Message {
     let of_field = |length| 1 + length_delimiter_len(length) + length;
     let of_text = |text: &str| if text.is_empty() { 0 } else { of_field(text.len()) };
@@ -51,7 +52,7 @@ fn message(kind: &str, client_ip: &str, json: Object) -> Message {
     let length = of_field(metadata) + of_field(body);
     let mut out = BytesMut::with_capacity(5 + length - shared.len());
     out.put_u8(0);
-    // A payload is made of what fits into memory several times, and 4 GiB do not.
+    // Payloads are far smaller than 4 GiB, because several copies must fit in memory.
     out.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     begin(&mut out, field::METADATA, metadata);
     for (field, text) in [(field::TYPE, kind), (field::CLIENT_IP, client_ip)] {
@@ -79,23 +80,23 @@ fn begin(out: &mut BytesMut, field: u8, length: usize) {
     debug_assert!(encoded.is_ok(), "the buffer grows as needed");
 }
 
-/// A JSON object as clients expect it: fields in the reference's order, nulls left out.
+/// A JSON object builder. Clients expect fields in Nacos's order, with nulls omitted.
 #[derive(Debug)]
 pub(crate) struct Object {
     text: Vec<u8>,
-    /// JSON that others are sent as well, and where it stands in the text.
+    /// A JSON value shared with other messages, and its offset in `text`.
     shared: Option<(usize, Bytes)>,
 }
 
 impl Object {
     pub(crate) fn new() -> Self {
-        // Most are shorter: they need no second piece of memory.
+        // Most objects are shorter than this and need no reallocation.
         let mut text = Vec::with_capacity(256);
         text.push(b'{');
         Self { text, shared: None }
     }
 
-    /// What every request begins with.
+    /// Starts an object with the fields common to all requests.
     pub(crate) fn request(id: Option<u64>) -> Self {
         let object = Self::new().raw("headers", b"{}");
         match id {
@@ -104,7 +105,7 @@ impl Object {
         }
     }
 
-    /// What every answer begins with.
+    /// Starts an object with the fields common to all responses.
     pub(crate) fn response(outcome: &Result<(), Refusal>) -> Self {
         match outcome {
             Ok(()) => Self::new().number("resultCode", 200).number("errorCode", 0),
@@ -124,7 +125,7 @@ impl Object {
     }
 
     fn value(&mut self, value: impl serde::Serialize) {
-        // Into memory, of texts and numbers: it cannot fail.
+        // Serializing strings and numbers to memory cannot fail.
         drop(serde_json::to_writer(&mut self.text, &value));
     }
 
@@ -146,14 +147,14 @@ impl Object {
         self
     }
 
-    /// JSON as it is.
+    /// Adds a field whose value is already serialized JSON.
     pub(crate) fn raw(mut self, name: &str, json: &[u8]) -> Self {
         self.name(name);
         self.text.extend_from_slice(json);
         self
     }
 
-    /// The same of what others are sent as well: there is one of it in memory where it is large.
+    /// Like [`Self::raw`], but a large value is shared with other messages instead of copied.
     pub(crate) fn shared(mut self, name: &str, json: &Bytes) -> Self {
         if json.len() <= COUNTED_BYTES || self.shared.is_some() {
             return self.raw(name, json);
@@ -163,12 +164,12 @@ impl Object {
         self
     }
 
-    /// Bytes that are its own.
+    /// Returns the size in bytes, excluding the shared value.
     pub(crate) const fn own_bytes(&self) -> usize {
         self.text.len()
     }
 
-    /// Objects in a list.
+    /// Adds an array of objects.
     pub(crate) fn list(mut self, name: &str, items: impl IntoIterator<Item = Self>) -> Self {
         self.name(name);
         self.text.push(b'[');
@@ -195,7 +196,7 @@ impl Object {
     }
 }
 
-/// Why a request was not done, in the reference's codes.
+/// A request error with Nacos's result and error codes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) result: u64,
@@ -210,12 +211,12 @@ impl From<Denied> for Refusal {
 }
 
 impl Refusal {
-    /// 500 with a code of its own.
+    /// Creates an error with result code 500 and the given error code.
     pub(crate) fn new(error: u64, message: impl Into<String>) -> Self {
         Self { result: 500, error, message: message.into() }
     }
 
-    /// The answer of no particular request.
+    /// Encodes the error as a generic `ErrorResponse`.
     pub(crate) fn error_response(self) -> Message {
         let json = Object::response(&Err(self)).flag("success", false);
         answer("ErrorResponse", json)

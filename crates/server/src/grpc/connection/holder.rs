@@ -1,4 +1,4 @@
-//! Who asks over a connection, and what it may keep as rights change.
+//! The authentication state of a connection, and its reauthorization when permissions change.
 
 use std::collections::HashMap;
 
@@ -10,12 +10,13 @@ use super::Connection;
 use crate::access::{Access, Caller, Read};
 use crate::clock;
 
-/// Things that are remembered of what a connection has lost.
+/// Maximum number of revoked resources remembered per connection.
 const MOST_LOST: usize = 100;
-/// Where no rights counted there were no tokens. Clients look for one again by then: see `http::login`.
+/// Time for a client to obtain a token after access control was off. Clients log in again within
+/// this time; see `http::login`.
 const SAID_WITHIN: Duration = Duration::from_mins(11);
 
-/// Something that was taken from a connection because its user may not have it any more.
+/// A resource that was removed from a connection because its user lost the permission.
 #[derive(Debug)]
 pub(in crate::grpc) enum Lost {
     Watch(GroupKey),
@@ -33,22 +34,24 @@ impl Lost {
     }
 }
 
-/// Who asks over a connection.
+/// The authentication state of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Holder {
-    /// The last one that has said who it is.
+    /// The last authenticated caller.
     caller: Caller,
-    /// At which number of changes of the rights that was judged; `None`: it is to be judged anew.
+    /// The permissions version at which the caller was last authorized. `None` forces a new check.
     changes: Option<u64>,
-    /// When what proved it ends, in seconds since 1970; `None`: it was not judged yet.
+    /// Expiry of the credential, as Unix time in seconds. `None` until the first check.
     until: Option<u64>,
-    /// When it must have said who it is, if it has not since rights are looked at.
+    /// Deadline to authenticate, for a client that has not done so since access control left the
+    /// `off` mode.
     said_by: Option<Instant>,
     lost: Vec<Lost>,
 }
 
 impl Connection {
-    /// Notes who asks. Some requests of a client do not say it.
+    /// Records the caller of a request. An anonymous request does not replace a known user, because
+    /// clients omit credentials from some requests.
     pub(in crate::grpc) fn note_caller(&self, caller: &Caller) {
         let mut holder = self.holder.lock();
         if holder.caller.is_same(caller) {
@@ -63,12 +66,12 @@ impl Connection {
         }
     }
 
-    /// Who asked last.
+    /// Returns the last recorded caller.
     pub(in crate::grpc) fn caller(&self) -> Caller {
         self.holder.lock().caller.clone()
     }
 
-    /// Notes what was taken from it.
+    /// Records a resource that was removed from the connection.
     pub(in crate::grpc) fn note_lost(&self, lost: Lost) {
         let mut holder = self.holder.lock();
         if holder.lost.len() < MOST_LOST {
@@ -76,7 +79,8 @@ impl Connection {
         }
     }
 
-    /// Sends it back if it holds something and has not said in time who it is.
+    /// Forces a reconnect if the client has listeners or services and missed its deadline to
+    /// authenticate.
     fn ask_who_it_is(&self) {
         {
             let mut holder = self.holder.lock();
@@ -102,10 +106,14 @@ impl Connection {
         }
     }
 
-    /// Judges it by what the rights are now, if they have changed. Closes it when its user is nobody any
-    /// more; else gives who it is now, and stops listening to what that one may not read. Who began before
-    /// rights counted has not said since who it is: it is sent back to say so. So is who gets back what was
-    /// taken from it: clients do not register or listen again by themselves.
+    /// Reauthorizes the connection if permissions have changed or its credential has expired.
+    ///
+    /// Closes the connection if the credential is no longer valid. Otherwise removes the listeners
+    /// that the caller may no longer read, and returns the updated caller.
+    ///
+    /// Forces a reconnect in two cases: the client connected before access control was enforced and
+    /// has not authenticated since, or it has regained a resource that was removed. Clients do not
+    /// register or listen again on their own.
     pub(in crate::grpc) fn judge(&self, access: &Access) -> Option<Caller> {
         let changes = access.changes();
         let (held, was_open) = {
@@ -125,7 +133,7 @@ impl Connection {
         };
         {
             let mut holder = self.holder.lock();
-            // Else somebody has asked meanwhile, who is judged at the next look.
+            // `None` means that another caller was recorded meanwhile. The next pass authorizes it.
             holder.changes?;
             if !holder.caller.is_same(&held) && holder.caller.until() > caller.until() {
                 // Keep the token that the client refreshed meanwhile, and authorize it next time.
@@ -142,7 +150,8 @@ impl Connection {
                 return None;
             }
             if is_observed && was_open {
-                // Its client may have credentials, and no token yet: it would be noted as somebody unknown.
+                // The client may have credentials but no token yet, and would be recorded as
+                // anonymous.
                 let spread = Duration::from_millis(self.created_ms % 600_000);
                 holder.said_by = Some(Instant::now() + SAID_WITHIN + spread);
                 return None;

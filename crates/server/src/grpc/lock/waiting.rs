@@ -1,5 +1,5 @@
-//! Who waits for a lock, and hears when it is free: first come, first served, at each node. Clients ask
-//! again then, and somebody who comes at that moment may be faster.
+//! The wait queue for locks, first in, first out on each node. A waiter is notified when its lock
+//! is free and then retries, so a new client may still acquire the lock first.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -15,19 +15,19 @@ use super::super::connection::Connection;
 use super::super::wire::{Object, push};
 use crate::operations::lock::owned::is_free;
 
-/// How often locks that somebody waits for are looked at. Nothing tells that one has expired.
+/// Polling interval for awaited locks. Polling is needed because expiry produces no event.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// A client that was told and does not come is told again after this, and so is the next one: clients
-/// forget what they hear before they have read the answer to their request.
+/// Time after which a notified client that has not retried is notified again, together with the
+/// next waiter. Clients drop notifications that arrive before the response to their request.
 const TOLD_FOR: Duration = Duration::from_millis(500);
-/// Who waits at one time; more ask now and then instead.
+/// Maximum number of waiters. Further clients have to poll.
 const MOST: usize = 10_000;
 
-/// A client that waits.
+/// A client that waits for a lock.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) cell: CellKey,
-    /// As the client calls the lock, its kind and itself.
+    /// The lock name, lock type and owner, as the client sent them.
     pub(super) names: [String; 3],
     pub(super) connection: Weak<Connection>,
     pub(super) until: Instant,
@@ -41,7 +41,7 @@ impl Waiter {
     }
 }
 
-/// Those who wait at this node, in the order in which they came.
+/// This node's waiters, in arrival order.
 #[derive(Debug, Default)]
 pub(in crate::grpc) struct Waiting {
     all: Mutex<Vec<Waiter>>,
@@ -49,8 +49,8 @@ pub(in crate::grpc) struct Waiting {
 }
 
 impl Waiting {
-    /// Enters a client, at its old place if it has one. How many wait for the same lock before it; `None`:
-    /// there is no room.
+    /// Adds a waiter, keeping its position if it is already queued. Returns the number of earlier
+    /// waiters for the same lock, or `None` if the queue is full.
     pub(super) fn enter(&self, waiter: Waiter) -> Option<usize> {
         let mut all = self.all.lock();
         let connection = waiter.connection.upgrade()?;
@@ -70,7 +70,7 @@ impl Waiting {
         Some(position)
     }
 
-    /// Forgets a client that waits no longer; whether it did.
+    /// Removes a waiter, and returns whether it was queued.
     pub(super) fn leave(&self, cell: &CellKey, owner: &str, connection: &Arc<Connection>) -> bool {
         let mut all = self.all.lock();
         let before = all.len();
@@ -78,8 +78,8 @@ impl Waiting {
         all.len() < before
     }
 
-    /// Those who are to hear now that their locks are free: of each lock the first, and the next where that
-    /// one does not come.
+    /// Returns the waiters to notify now: the first for each free lock, and the next one if the
+    /// first has not retried in time.
     fn due(
         &self,
         now: Instant,
@@ -87,7 +87,7 @@ impl Waiting {
     ) -> Vec<(Arc<Connection>, [String; 3])> {
         let mut all = self.all.lock();
         all.retain(|it| now < it.until && it.connection.strong_count() > 0);
-        // Locks of which nobody else is told now.
+        // The locks for which no further waiter is notified in this pass.
         let mut settled: BTreeSet<CellKey> = BTreeSet::new();
         let mut due = Vec::new();
         for waiter in all.iter_mut() {
@@ -112,7 +112,7 @@ impl Waiting {
     }
 }
 
-/// Tells them for as long as the server runs.
+/// Notifies waiters until the server stops.
 pub(in crate::grpc) async fn tell(server: Server) {
     loop {
         if server.waiting.is_empty() {
@@ -128,7 +128,7 @@ pub(in crate::grpc) async fn tell(server: Server) {
                 .text("owner", &owner)
                 .text("notificationType", "AVAILABLE")
                 .text("module", "lock");
-            // Where too much waits to be told, it is told next time.
+            // If the push queue is full, a later pass notifies the client.
             connection.outbox.lock().control(push("LockNotificationRequest", server.ip(), object));
         }
         sleep(LOOK_EVERY).await;

@@ -1,70 +1,71 @@
-//! What goes to a client: heads, messages and ends of answers, as far as it takes them.
+//! The sending side of HTTP/2: response headers, messages and trailers, subject to flow control.
 
 use bytes::BytesMut;
 
 use super::frame::{self, MAX_PAYLOAD, Reason, flag, kind};
 use super::{ENDED_WELL, HEAD, Http2, MAX_OUT, Message, Status, Stream, hpack};
 
-/// Bytes of a frame that was worth what the client sent for it.
+/// Minimum frame size that counts as progress and resets the count of useless frames.
 const ENOUGH: usize = 256;
-/// Any stream that a client may have begun.
+/// The highest stream ID, which covers any stream that a client may have opened.
 const ANY_STREAM: u32 = (1 << 31) - 1;
 
 impl Http2 {
-    /// Whether the next message of a stream may be sent: none waits before it.
+    /// Returns whether a stream can accept another message: it has none pending, and the output
+    /// buffer has space.
     pub(crate) fn takes_more(&self, id: u32) -> bool {
         let mut streams = self.streams.iter();
         self.out.len() < MAX_OUT
             && streams.any(|it| it.id == id && it.message.is_empty() && it.end.is_none())
     }
 
-    /// Bytes of messages that the client does not take yet.
+    /// Returns the number of message bytes that have not been sent yet.
     pub(crate) fn unsent(&self) -> usize {
         self.streams.iter().map(|stream| stream.message.len()).sum()
     }
 
-    /// Whether nothing is under way.
+    /// Returns whether no stream is open.
     pub(crate) const fn is_idle(&self) -> bool {
         self.streams.is_empty()
     }
 
-    /// Whether so much waits for the socket that nothing may be added.
+    /// Returns whether the output buffer is full.
     pub(crate) fn is_full(&self) -> bool {
         self.out.len() >= MAX_OUT
     }
 
-    /// Begins to answer; messages do it by themselves.
+    /// Sends the response headers. Sending a message does this implicitly.
     pub(crate) fn begin(&mut self, id: u32) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
             stream.begin(&mut self.has_less_table, &mut self.out);
         }
     }
 
-    /// Sends a message, if the client still wants it and none waits before it.
+    /// Queues a message if the stream is still open. The stream must have no pending message.
     pub(crate) fn send(&mut self, id: u32, message: Message) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
             self.useless = 0;
-            // With room for what comes before and after it.
+            // Include space for the headers and trailers.
             self.out.reserve(message.len().min(MAX_OUT) + 128);
             stream.begin(&mut self.has_less_table, &mut self.out);
             stream.message = message;
         }
     }
 
-    /// Sends the one message of an answer, and ends it.
+    /// Queues the only message of a response and ends the stream.
     pub(crate) fn answer(&mut self, id: u32, message: Message) {
         self.send(id, message);
         self.end(id, Ok(()));
     }
 
-    /// Ends an answer behind what waits there.
+    /// Ends a stream after its pending message.
     pub(crate) fn end(&mut self, id: u32, end: Result<(), Status>) {
         if let Some(stream) = self.streams.iter_mut().find(|stream| stream.id == id) {
             stream.end = Some(end);
         }
     }
 
-    /// Moves on to the socket what the client takes, a frame of each answer by turns.
+    /// Moves frames to the output buffer as flow control allows, one frame per stream in turn.
     pub(crate) fn advance(&mut self) {
         let mut is_moving = true;
         while is_moving && self.out.len() < MAX_OUT {
@@ -82,18 +83,18 @@ impl Http2 {
             }
             self.streams.retain(|stream| !stream.has_ended);
         }
-        // The next time others are first.
+        // Rotate, so that other streams go first next time.
         if is_moving && !self.streams.is_empty() {
             self.streams.rotate_left(1);
         }
     }
 
-    /// Says that the connection ends: requests that come still are answered.
+    /// Sends the first GOAWAY of a graceful shutdown. Requests that still arrive are handled.
     pub(crate) fn part(&mut self) {
         self.go_away(ANY_STREAM, Reason::Fine);
     }
 
-    /// Says that the connection has ended: what came after the last request was not looked at.
+    /// Sends the final GOAWAY. Streams after the last received one were not processed.
     pub(crate) fn leave(&mut self, reason: Reason) {
         self.go_away(self.last, reason);
     }
@@ -104,8 +105,8 @@ impl Http2 {
     }
 }
 
-/// What the next block of fields begins with when the client has made the table smaller (RFC 7541
-/// §4.2): nothing is ever put into it.
+/// Returns the dynamic table size update that must start the next header block after the client
+/// reduced the table (RFC 7541 §4.2). The size is 0, because the server never uses the table.
 const fn table_size(has_less_table: &mut bool) -> &'static [u8] {
     const NO_TABLE: &[u8] = &[0x20];
     if *has_less_table {
@@ -125,7 +126,7 @@ impl Stream {
         }
     }
 
-    /// Writes the next frame, and gives how many bytes there are in it; 0: there is none.
+    /// Writes the next frame and returns its payload size, or 0 if there is nothing to write.
     fn advance(
         &mut self,
         credit: &mut i64,
@@ -161,14 +162,14 @@ impl Stream {
             Err(status) => {
                 hpack::write(&mut fields, "grpc-status", &(status.code as u8).to_string());
                 hpack::write(&mut fields, "grpc-message", &status.encoded());
-                // What may be sent instead; it matters where the compression was the reason.
+                // List the supported encodings, in case the error is about compression.
                 hpack::write(&mut fields, "grpc-accept-encoding", "gzip,identity");
             }
         }
         let flags = flag::END_HEADERS | flag::END_STREAM;
         frame::write(out, kind::HEADERS, flags, self.id, &fields);
         if !self.is_half_closed {
-            // The client need not send the rest.
+            // Tell the client to stop sending the request.
             let reason = (Reason::Fine as u32).to_be_bytes();
             frame::write(out, kind::RST_STREAM, 0, self.id, &reason);
         }

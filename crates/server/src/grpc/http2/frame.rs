@@ -1,12 +1,12 @@
-//! Frames (RFC 9113, 4.1): nine bytes that say what follows, and that.
+//! HTTP/2 frames (RFC 9113 §4.1): a nine-byte header and a payload.
 
 use bytes::{BufMut, BytesMut};
 
-/// What a client may put into one frame, and what is put into one for it: the least that all take.
+/// Maximum frame payload in both directions. Every HTTP/2 implementation must support this size.
 pub(super) const MAX_PAYLOAD: usize = 16 * 1024;
 const HEAD: usize = 9;
 
-/// Kinds of frames.
+/// Frame types.
 pub(super) mod kind {
     pub(crate) const DATA: u8 = 0;
     pub(crate) const HEADERS: u8 = 1;
@@ -19,7 +19,7 @@ pub(super) mod kind {
     pub(crate) const CONTINUATION: u8 = 9;
 }
 
-/// What a frame may say of itself; two kinds use the same bit.
+/// Frame flags. `ACK` and `END_STREAM` share a bit and apply to different frame types.
 pub(super) mod flag {
     pub(crate) const ACK: u8 = 1;
     pub(crate) const END_STREAM: u8 = 1;
@@ -28,37 +28,37 @@ pub(super) mod flag {
     pub(crate) const PRIORITY: u8 = 32;
 }
 
-/// Why a connection or a stream ends (RFC 9113, 7).
+/// The error code with which a connection or stream ends (RFC 9113 §7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// Nothing went wrong.
+    /// `NO_ERROR`.
     Fine = 0,
-    /// The client does what it must not.
+    /// `PROTOCOL_ERROR`: the client violated the protocol.
     Protocol = 1,
-    /// It sends more than it may.
+    /// `FLOW_CONTROL_ERROR`: the client exceeded a window.
     FlowControl = 3,
-    /// A frame is too long, or of a length that its kind does not have.
+    /// `FRAME_SIZE_ERROR`: a frame is too large or has the wrong size for its type.
     FrameSize = 6,
-    /// Not answered: there are too many requests at once.
+    /// `REFUSED_STREAM`: there are too many concurrent streams, and this one was not processed.
     Refused = 7,
-    /// A head cannot be read.
+    /// `COMPRESSION_ERROR`: a header block cannot be decoded.
     Compression = 9,
-    /// The client keeps the server busy for nothing.
+    /// `ENHANCE_YOUR_CALM`: the client causes excessive load.
     Calm = 11,
 }
 
-/// A frame of a client.
+/// A frame received from the client.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Frame<'a> {
     pub(super) kind: u8,
     flags: u8,
-    /// 0: it is about the connection.
+    /// The stream ID, or 0 for the connection.
     pub(super) stream: u32,
     pub(super) payload: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
-    /// Takes the first frame of `input`, if all of it is there.
+    /// Takes the first frame from `input` if it is complete.
     pub(super) fn take(input: &mut &'a [u8]) -> Result<Option<Self>, Reason> {
         let Some((&[high, middle, low, kind, flags, a, b, c, d], rest)) =
             input.split_first_chunk::<HEAD>()
@@ -71,7 +71,7 @@ impl<'a> Frame<'a> {
         }
         let Some((payload, rest)) = rest.split_at_checked(length) else { return Ok(None) };
         *input = rest;
-        // The highest bit means nothing.
+        // The highest bit is reserved and ignored.
         let stream = u32::from_be_bytes([a, b, c, d]) & !(1 << 31);
         Ok(Some(Self { kind, flags, stream, payload }))
     }
@@ -80,7 +80,7 @@ impl<'a> Frame<'a> {
         self.flags & flag != 0
     }
 
-    /// The payload without what only fills it.
+    /// Returns the payload without its padding.
     pub(super) fn unpadded(&self) -> Result<&'a [u8], Reason> {
         if !self.has(flag::PADDED) {
             return Ok(self.payload);
@@ -90,13 +90,13 @@ impl<'a> Frame<'a> {
         rest.get(..length).ok_or(Reason::Protocol)
     }
 
-    /// The payload of a kind that has one length.
+    /// Returns the payload of a fixed-size frame type.
     pub(super) fn exactly<const N: usize>(&self) -> Result<[u8; N], Reason> {
         self.payload.try_into().map_err(|_| Reason::FrameSize)
     }
 }
 
-/// Writes a frame of at most [`MAX_PAYLOAD`].
+/// Writes a frame whose payload is at most [`MAX_PAYLOAD`] bytes.
 pub(super) fn write(out: &mut BytesMut, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     debug_assert!(payload.len() <= MAX_PAYLOAD);
     out.put_uint(payload.len() as u64, 3);

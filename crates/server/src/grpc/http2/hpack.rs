@@ -1,24 +1,24 @@
-//! Reads the heads of requests (RFC 7541). None is written with it: the few heads of answers are
-//! constants, which no table helps.
+//! An HPACK decoder for request headers (RFC 7541). Response headers are not compressed, because
+//! they are a few constants that a table would not help.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use super::huffman;
 
-/// What the table of a connection may take up, by the standard's reckoning: its default.
+/// Maximum size of a connection's dynamic table, which is the RFC's default.
 const TABLE_BYTES: usize = 4096;
-/// What an entry counts beside its text.
+/// The overhead that the RFC adds to the size of each table entry.
 const ENTRY_BYTES: usize = 32;
 
-/// A head that cannot be read; no later one of the connection can be, either.
+/// A header block cannot be decoded. Later blocks of the connection cannot be decoded either.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MalformedHead;
 
-/// A field that was sent before.
+/// An entry of the dynamic table.
 #[derive(Debug)]
 struct IndexedField {
-    /// Name and value.
+    /// The name followed by the value.
     text: Box<[u8]>,
     name_bytes: usize,
 }
@@ -33,13 +33,13 @@ impl IndexedField {
     }
 }
 
-/// Reads the heads of one connection, in their order.
+/// Decodes the header blocks of one connection, which must be passed in order.
 #[derive(Debug)]
 pub(super) struct Decoder {
-    /// The newest first.
+    /// The dynamic table, newest entry first.
     table: VecDeque<IndexedField>,
     size: usize,
-    /// Chosen by the client, up to [`TABLE_BYTES`].
+    /// The table size that the client chose, up to [`TABLE_BYTES`].
     limit: usize,
 }
 
@@ -48,7 +48,7 @@ impl Decoder {
         Self { table: VecDeque::new(), size: 0, limit: TABLE_BYTES }
     }
 
-    /// Gives each name and value of a head to `field`.
+    /// Decodes a header block and calls `field` with each name and value.
     pub(super) fn read(
         &mut self,
         mut head: &[u8],
@@ -102,7 +102,7 @@ impl Decoder {
 
     fn enter(&mut self, entry: IndexedField) {
         self.make_room(entry.size());
-        // One that is larger than the table empties it, and is no error.
+        // An entry larger than the table empties it, which is not an error.
         if entry.size() <= self.limit {
             self.size += entry.size();
             self.table.push_front(entry);
@@ -117,7 +117,7 @@ impl Decoder {
     }
 }
 
-/// Writes a field that no table keeps.
+/// Writes a literal header field without indexing.
 pub(super) fn write(out: &mut Vec<u8>, name: &str, value: &str) {
     out.push(0);
     for text in [name, value] {
@@ -143,14 +143,14 @@ fn next(head: &mut &[u8]) -> Result<u8, MalformedHead> {
     Ok(*first)
 }
 
-/// An integer that begins in the last `prefix` bits of a byte.
+/// Decodes an integer that starts in the low `prefix` bits of a byte.
 fn integer(head: &mut &[u8], prefix: u32) -> Result<usize, MalformedHead> {
     let mask = (1 << prefix) - 1;
     let mut value = usize::from(next(head)?) & mask;
     if value < mask {
         return Ok(value);
     }
-    // Nothing here is larger than three times seven bits say.
+    // No valid value here needs more than three continuation bytes.
     for shift in [0, 7, 14] {
         let byte = usize::from(next(head)?);
         value += (byte & 0x7f) << shift;
@@ -173,7 +173,7 @@ fn text<'a>(head: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, MalformedHead> {
     }
 }
 
-/// RFC 7541, appendix A.
+/// The static table (RFC 7541, appendix A).
 const STATIC: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn heads_of_the_standard() {
-        // RFC 7541, C.4: with its table and the Huffman code.
+        // RFC 7541, C.4: with the dynamic table and Huffman coding.
         let mut decoder = Decoder::new();
         for (head, fields, size) in [
             (
@@ -279,7 +279,7 @@ mod tests {
             assert_eq!(read(&mut decoder, head).as_deref(), Ok(fields));
             assert_eq!(decoder.size, size, "{fields}");
         }
-        // C.2.2 and C.2.3: without the table.
+        // C.2.2 and C.2.3: without indexing.
         let mut decoder = Decoder::new();
         assert_eq!(
             read(&mut decoder, "040c 2f73 616d 706c 652f 7061 7468").unwrap(),
@@ -298,7 +298,7 @@ mod tests {
         let enter = "4001 6101 62";
         assert_eq!(read(&mut decoder, &format!("{enter}{enter}be")).unwrap(), "a=b a=b a=b ");
         assert_eq!(decoder.size, 68);
-        // 34 bytes are room for one entry, none for two.
+        // 34 bytes hold one entry but not two.
         assert_eq!(read(&mut decoder, "3f03 be"), Ok("a=b ".to_owned()));
         assert_eq!(read(&mut decoder, "bf"), Err(MalformedHead), "it has gone");
         assert_eq!(read(&mut decoder, "3fe1 1f"), Ok(String::new()), "4096");

@@ -1,13 +1,13 @@
-//! The Huffman code of heads (RFC 7541, appendix B). It is canonical: how many codes each length
-//! has, and the symbols in the order of their codes, say it all.
+//! The HPACK Huffman code (RFC 7541, appendix B). The code is canonical, so the number of codes of
+//! each length and the symbols in code order define it completely.
 
-/// Codes of 0, 1, 2 … 30 bits.
+/// The number of codes of each length from 0 to 30 bits.
 const COUNTS: [u32; 31] = [
     0, 0, 0, 0, 0, 10, 26, 32, 6, 0, 5, 3, 2, 6, 2, 3, 0, 0, 0, 3, 8, 13, 26, 29, 12, 4, 15, 19,
     29, 0, 4,
 ];
 
-/// What the codes stand for. The last one, which is not here, ends nothing and must not be sent.
+/// The symbols in code order. The last code, EOS, is omitted because it must not be sent.
 const SYMBOLS: [u8; 256] = [
     48, 49, 50, 97, 99, 101, 105, 111, 115, 116, 32, 37, 45, 46, 47, 51, 52, 53, 54, 55, 56, 57,
     61, 65, 95, 98, 100, 102, 103, 104, 108, 109, 110, 112, 114, 117, 58, 66, 67, 68, 69, 70, 71,
@@ -24,7 +24,7 @@ const SYMBOLS: [u8; 256] = [
     29, 30, 31, 127, 220, 249, 10, 13, 22,
 ];
 
-/// Reads a text; `None` when it is none: a symbol that must not be sent, or wrong padding.
+/// Decodes a string. Returns `None` if it contains EOS or has invalid padding.
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     // The shortest codes have five bits.
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);
@@ -40,19 +40,19 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
             }
         }
     }
-    // What is left over fills the last byte, with ones: the beginning of the longest code.
+    // The remaining bits must be padding of all ones, which is a prefix of the longest code.
     (place.length < 8 && place.code == (1 << place.length) - 1).then_some(text)
 }
 
-/// Where in a code the reader is.
+/// The decoder's position within a code.
 #[derive(Clone, Copy)]
 struct CodePosition {
     length: usize,
-    /// The bits of this code so far.
+    /// The bits of the code read so far.
     code: u32,
-    /// The first code of this length, if there are any.
+    /// The first code of this length, if there is one.
     first: u32,
-    /// Symbols with shorter codes.
+    /// The number of symbols with shorter codes.
     shorter: u32,
 }
 
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_is_no_text() {
-        // Padding of zeros, padding of a whole byte, the symbol that must not be sent.
+        // Padding of zeros, a whole byte of padding, and EOS.
         for wrong in [&[0x18][..], &[0x64, 0x02, 0xff], &[0xff, 0xff, 0xff, 0xff]] {
             assert_eq!(decode(wrong), None, "{wrong:x?}");
         }

@@ -1,17 +1,17 @@
-//! One message on its way to a client: bytes of its own, and among them some that others are sent as well.
+//! An outgoing gRPC message, made of pieces that may be shared with messages to other clients.
 
 use bytes::Bytes;
 
-/// See the module.
+/// The unsent bytes of one message.
 #[derive(Debug, Default)]
 pub(crate) struct Message {
     next: Bytes,
-    /// What follows, the last first. None is empty.
+    /// The remaining pieces in reverse order. None is empty.
     rest: Vec<Bytes>,
 }
 
 impl Message {
-    /// A message in pieces.
+    /// Builds a message from pieces.
     pub(crate) fn of(pieces: impl IntoIterator<Item = Bytes>) -> Self {
         let mut rest: Vec<_> = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
         rest.reverse();
@@ -26,7 +26,7 @@ impl Message {
         self.next.is_empty()
     }
 
-    /// At most so many bytes from its beginning.
+    /// Removes and returns up to `most` bytes from the start.
     pub(crate) fn take(&mut self, most: usize) -> Bytes {
         let taken = self.next.split_to(most.min(self.next.len()));
         if self.next.is_empty() {
@@ -35,7 +35,7 @@ impl Message {
         taken
     }
 
-    /// All of it in one piece.
+    /// Returns the whole message as one buffer.
     pub(crate) fn whole(mut self) -> Bytes {
         if self.rest.is_empty() {
             return self.next;

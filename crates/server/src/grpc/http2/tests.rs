@@ -1,4 +1,4 @@
-//! A client made of frames against the server's half.
+//! Tests that feed raw client frames to the HTTP/2 state machine.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -24,7 +24,7 @@ fn more_credit(stream: u32, bytes: u32) -> Vec<u8> {
     frame(kind::WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes())
 }
 
-/// What it made of some bytes.
+/// Feeds bytes to the server and describes the resulting events.
 fn told(http2: &mut Http2, bytes: &[u8]) -> Result<Vec<String>, Reason> {
     let (mut input, mut events) = (bytes, Vec::new());
     while let Some(event) = http2.receive(&mut input)? {
@@ -42,7 +42,7 @@ fn told(http2: &mut Http2, bytes: &[u8]) -> Result<Vec<String>, Reason> {
     Ok(events)
 }
 
-/// What is written: kind, flags, stream and length of each frame.
+/// Returns the type, flags, stream and length of each frame that the server writes.
 fn written(http2: &mut Http2) -> Vec<(u8, u8, u32, usize)> {
     http2.advance();
     let (out, mut frames) = (std::mem::take(&mut http2.out), Vec::new());
@@ -57,7 +57,7 @@ fn written(http2: &mut Http2) -> Vec<(u8, u8, u32, usize)> {
     frames
 }
 
-/// One that has been greeted, and has written its settings.
+/// Returns a server that has received the preface and written its settings.
 fn greeted() -> Http2 {
     let mut http2 = Http2::new();
     let greeting = [GREETING, &frame(kind::SETTINGS, 0, 0, &[])].concat();
@@ -70,7 +70,7 @@ fn greeted() -> Http2 {
 #[test]
 fn a_request_is_read_and_answered() {
     let mut http2 = greeted();
-    // A head in two frames, one of them padded; a body in two, with the client's trailers.
+    // Headers in two frames, one of them padded, then a body in two frames, then trailers.
     let (begin, rest) = ASK.split_at(3);
     let padded = [&[2], begin, &[0, 0]].concat();
     let bytes = [
@@ -86,7 +86,7 @@ fn a_request_is_read_and_answered() {
     let frames = written(&mut http2);
     assert_eq!(frames, [(1, 4, 1, HEAD.len()), (0, 0, 1, 6), (1, 5, 1, ENDED_WELL.len())]);
     assert!(http2.is_idle());
-    // Nothing is left to answer, and late frames of the client do no harm.
+    // The stream is closed, so another response and late client frames are harmless.
     http2.answer(1, Bytes::from_static(b"again").into());
     let late = [more_credit(1, 9), frame(kind::RST_STREAM, 0, 1, &[0; 4])].concat();
     assert_eq!(told(&mut http2, &late).unwrap(), ["1 reset"]);
@@ -105,7 +105,7 @@ fn a_refusal_has_a_head_and_stops_the_client() {
 #[test]
 fn a_slow_reader_is_sent_what_it_takes() {
     let mut http2 = greeted();
-    // 100 bytes for a stream; the connection still takes what it does at first.
+    // A stream window of 100 bytes. The connection window keeps its initial size.
     let settings = frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 100]);
     told(&mut http2, &[settings, ask(1), ask(3)].concat()).unwrap();
     http2.answer(1, vec![0; 300].into());
@@ -120,7 +120,7 @@ fn a_slow_reader_is_sent_what_it_takes() {
     assert_eq!(data(written(&mut http2)), []);
     told(&mut http2, &more_credit(1, 50)).unwrap();
     assert_eq!(data(written(&mut http2)), [(1, 50)]);
-    // The window of a stream may shrink below what is sent already.
+    // A stream's window may become negative.
     told(&mut http2, &frame(kind::SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 10])).unwrap();
     told(&mut http2, &more_credit(1, 90)).unwrap();
     assert_eq!(data(written(&mut http2)), []);
@@ -211,7 +211,7 @@ fn who_keeps_the_server_busy_for_nothing_is_stopped() {
         let times = (0..=MAX_USELESS).take_while(|_| told(&mut http2, &flood).is_ok()).count();
         assert!(times < MAX_USELESS as usize, "{what}: {times}");
     }
-    // A head that is long and goes on.
+    // A large header block that continues in another frame.
     let mut http2 = greeted();
     told(&mut http2, &frame(kind::HEADERS, 0, 1, &[0x86; MAX_PAYLOAD])).unwrap();
     let more = frame(kind::CONTINUATION, 0, 1, &[0x86; 300]);
@@ -227,7 +227,7 @@ fn who_asks_and_gives_up_over_and_over_is_stopped() {
         asked += 1;
     }
     assert!(asked <= MAX_USELESS / 2, "{asked}");
-    // Who waits for answers may go on for ever.
+    // A client that waits for its responses is never stopped.
     let mut http2 = greeted();
     for number in 0..3 * MAX_USELESS {
         let stream = 2 * number + 1;
@@ -246,14 +246,14 @@ fn more_requests_than_may_be_are_refused() {
     }
     assert_eq!(told(&mut http2, &ask(3001)).unwrap(), Vec::<String>::new());
     assert_eq!(written(&mut http2), [(kind::RST_STREAM, 0, 3001, 4)]);
-    // So is one with a head that unpacks to more than it may be.
+    // A request whose decoded headers exceed the limit is refused too.
     let mut http2 = greeted();
     let long = [&b"\x40\x01a\x7f\xa1\x1e"[..], &[b'x'; 4000], &[0xbe; 9]].concat();
     assert_eq!(told(&mut http2, &frame(kind::HEADERS, 5, 1, &long)), Ok(vec![]));
     assert_eq!(written(&mut http2), [(kind::RST_STREAM, 0, 1, 4)]);
 }
 
-/// What it makes of bytes that come in pieces.
+/// Feeds bytes in chunks of the given size, and returns the events and any error.
 fn fed(bytes: &[u8], piece: usize) -> (Vec<String>, Option<Reason>) {
     let (mut http2, mut events, mut rest) = (greeted(), Vec::new(), Vec::new());
     for piece in bytes.chunks(piece) {
@@ -272,7 +272,7 @@ fn fed(bytes: &[u8], piece: usize) -> (Vec<String>, Option<Reason>) {
 }
 
 proptest! {
-    /// Frames of all kinds, in whatever pieces they come.
+    /// Arbitrary frames give the same result however they are split.
     #[test]
     fn what_comes_in_pieces_is_the_same(
         frames in prop::collection::vec(

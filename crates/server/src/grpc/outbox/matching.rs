@@ -1,6 +1,9 @@
-//! What one connection is still to be told of one pattern: first the difference between what it
-//! knows and what matches, in batches, then what enters and leaves. One push at a time is under
-//! way, so a slow reader has a key waiting once, however often it is written.
+//! The pending pushes of one fuzzy watch on one connection. First, batches report the difference
+//! between the client's known keys and the current matches. Then single pushes report added and
+//! deleted keys.
+//!
+//! Only one push is in flight at a time, so a slow reader has each key queued once, however often
+//! it is written.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,12 +13,13 @@ use super::topic::{Module, Topic};
 use super::{MAX_TRIES, NOTICE_LIMIT, RETRY_STEP};
 use crate::grpc::wire::Object;
 
-/// Keys of one pattern that are told (`nacos.config.fuzzy.watch.max.pattern.match.config.count`).
+/// Maximum number of matching keys per pattern
+/// (`nacos.config.fuzzy.watch.max.pattern.match.config.count`).
 pub(crate) const MATCHES: usize = 500;
-/// Written keys that may wait one by one; when there are more all is compared anew.
+/// Maximum number of queued written keys. Beyond it, the pattern gets a full comparison.
 const MAX_WRITTEN: usize = 4 * MATCHES;
 
-/// A key, and whether it is gone.
+/// A key, and whether it was deleted.
 type KeyNotice = (Topic, bool);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,34 +29,34 @@ enum Push {
         total: usize,
         current: usize,
     },
-    /// All batches of the first round are acknowledged.
+    /// Reports that all batches of the initial sync have been acknowledged.
     Finished,
     Change(KeyNotice),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum MatchingStage {
-    /// The push under way is to be sent, or there is none.
+    /// The current push is ready to send, or there is none.
     Ready,
     Sent {
         id: u64,
         at: Instant,
     },
-    /// Not acknowledged: to be sent again.
+    /// The current push was not acknowledged and is waiting for a retry.
     Waiting {
         until: Instant,
     },
 }
 
-/// See the module.
+/// The sync state of one fuzzy watch.
 #[derive(Debug)]
 pub(crate) struct Matching {
     module: Module,
-    /// What the client knows of: what it said it does, and what it acknowledged.
+    /// The keys that the client knows, because it reported or acknowledged them.
     told: BTreeSet<Topic>,
     is_first: bool,
     batches: VecDeque<Push>,
-    /// Keys that were written since, and are to be compared with `told`.
+    /// Written keys that have yet to be compared with `told`.
     written: BTreeSet<Topic>,
     under_way: Option<Push>,
     stage: MatchingStage,
@@ -60,7 +64,7 @@ pub(crate) struct Matching {
 }
 
 impl Matching {
-    /// For a client that knows these keys.
+    /// Creates the state for a client that knows the keys in `told`.
     pub(crate) const fn new(module: Module, told: BTreeSet<Topic>, is_first: bool) -> Self {
         Self {
             module,
@@ -74,9 +78,9 @@ impl Matching {
         }
     }
 
-    /// Puts the difference to what matches into batches.
+    /// Queues the difference between the client's keys and `matches` as batches.
     pub(crate) fn compare(&mut self, matches: &BTreeSet<Topic>, exists: impl Fn(&Topic) -> bool) {
-        // With so many matches not all of them are here.
+        // At the limit, `matches` may be incomplete, so check whether a missing key still exists.
         let are_all = matches.len() < MATCHES;
         let gone = self.told.difference(matches).filter(|key| are_all || !exists(key));
         let gone: Vec<KeyNotice> = gone.map(|key| (key.clone(), true)).collect();
@@ -95,7 +99,7 @@ impl Matching {
         }
     }
 
-    /// What the client will know of when all that waits and is under way is told.
+    /// Returns the keys that the client will know after all queued and in-flight pushes.
     fn expected(&self) -> BTreeSet<Topic> {
         let mut expected = self.told.clone();
         for push in self.under_way.iter().chain(&self.batches) {
@@ -104,26 +108,28 @@ impl Matching {
         expected
     }
 
-    /// The keys of which the client hears now, whatever it said it knows.
+    /// Returns the keys that the in-flight push adds, regardless of what the client reported as
+    /// known.
     pub(crate) fn under_way(&self) -> impl Iterator<Item = &Topic> {
         let sent = self.under_way.as_ref().filter(|_| self.sent().is_some());
         let keys = sent.map_or(&[][..], Push::keys);
         keys.iter().filter(|(_, is_gone)| !is_gone).map(|(key, _)| key)
     }
 
-    /// A key that matches was written or removed; false when so many wait that all is to be
-    /// compared anew ([`Self::written_any`]).
+    /// Queues a matching key that was written or deleted. Returns false if so many are queued that
+    /// a full comparison is needed ([`Self::written_any`]).
     pub(crate) fn written(&mut self, key: &Topic) -> bool {
         self.written.insert(key.clone());
         self.written.len() <= MAX_WRITTEN
     }
 
-    /// Any key may have been written: these match now.
+    /// Replaces the queued keys with the difference to `matches`, for when any key may have
+    /// changed.
     pub(crate) fn written_any(&mut self, matches: &BTreeSet<Topic>) {
         self.written = matches.symmetric_difference(&self.expected()).cloned().collect();
     }
 
-    /// The next push, if one is to be sent: its type and its fields.
+    /// Returns the ID, type and fields of the next push, if one is due.
     pub(crate) fn next(
         &mut self,
         pattern: &str,
@@ -161,7 +167,8 @@ impl Matching {
         None
     }
 
-    /// The client acknowledged the push under way, or refused it. True when there is more.
+    /// Handles the acknowledgment or rejection of the in-flight push. Returns true if the next push
+    /// can be sent.
     pub(crate) fn acknowledged(&mut self, is_success: bool, now: Instant) -> bool {
         if !is_success {
             self.lost(now);
@@ -179,8 +186,7 @@ impl Matching {
         self.stage = MatchingStage::Waiting { until: now + RETRY_STEP * self.tries };
     }
 
-    /// Looks at the clock. The number of a push that was not acknowledged in time, and whether
-    /// something is to be sent again.
+    /// Handles timeouts. Returns the ID of a push that timed out, and whether a retry is due.
     pub(crate) fn look(&mut self, now: Instant) -> (Option<u64>, bool) {
         match self.stage {
             MatchingStage::Sent { id, at } if now >= at + NOTICE_LIMIT => {
@@ -197,12 +203,12 @@ impl Matching {
         }
     }
 
-    /// Whether it was tried often enough.
+    /// Returns whether the retries are exhausted.
     pub(crate) const fn is_hopeless(&self) -> bool {
         self.tries >= MAX_TRIES
     }
 
-    /// The number of the push under way.
+    /// Returns the ID of the in-flight push.
     pub(crate) const fn sent(&self) -> Option<u64> {
         match self.stage {
             MatchingStage::Sent { id, .. } => Some(id),
@@ -211,7 +217,7 @@ impl Matching {
     }
 }
 
-/// Notes among the keys that a client knows of what it was told.
+/// Applies notifications to a set of known keys.
 fn note(known: &mut BTreeSet<Topic>, told: &[KeyNotice]) {
     for (key, is_gone) in told {
         if *is_gone {
@@ -306,7 +312,7 @@ mod tests {
         numbers.map(key).collect()
     }
 
-    /// The text of the next push, after it was acknowledged.
+    /// Sends and acknowledges the next push, and returns its text.
     fn told(matching: &mut Matching, there: &BTreeSet<Topic>) -> Option<String> {
         let now = Instant::now();
         let (_, kind, object) = matching.next("p", now, &|key| there.contains(key), &mut || 7)?;
@@ -339,7 +345,7 @@ mod tests {
             \"syncType\":\"FINISH_FUZZY_WATCH_INIT_NOTIFY\""
         ));
         assert_eq!(told(&mut matching, &there), None);
-        // Known ones are not told again; one that left and came is not told either.
+        // No push is sent for a known key that still exists, or for an unknown key that does not.
         there.remove(&key(5));
         there.insert(key(50));
         for number in [1, 5, 50, 51] {
@@ -388,7 +394,7 @@ mod tests {
         let now = Instant::now();
         assert!(matching.next("p", now, &|_| true, &mut || 1).is_some());
         assert_eq!(matching.under_way().count(), 20);
-        // All is gone but one, of which it was never told.
+        // All keys are deleted, and one new key is added.
         let there = keys(40..41);
         matching.written_any(&there);
         assert!(matching.acknowledged(true, now));
@@ -397,7 +403,7 @@ mod tests {
             said.push(text);
         }
         let count = |what: &str| said.iter().filter(|text| text.contains(what)).count();
-        // The second batch, thirty that are gone, one that came.
+        // The second batch, thirty deletions and one addition.
         assert_eq!((said.len(), count("DELETE_CONFIG"), count("CONFIG_CHANGED")), (32, 30, 1));
         assert_eq!(matching.told, there);
     }
@@ -412,12 +418,12 @@ mod tests {
         assert!(matching.written(&key(0)) && matching.written(&key(MATCHES)));
         assert!(told(&mut matching, &fewer).unwrap().contains("DELETE_CONFIG"));
         assert!(told(&mut matching, &fewer).unwrap().contains("CONFIG_CHANGED"));
-        // Who comes back with another part of them is not told more either.
+        // A client that reconnects with a different subset does not exceed the limit either.
         let mut matching = Matching::new(Module::Config, keys(1..MATCHES), false);
         matching.compare(&keys(100..MATCHES + 100), |_| true);
         assert_eq!(told(&mut matching, &all).unwrap().matches("ADD_CONFIG").count(), 1);
         assert_eq!(told(&mut matching, &all), None);
-        // Room is made by those that are gone.
+        // Deleted keys make space for new ones.
         let mut matching = Matching::new(Module::Config, keys(0..MATCHES), false);
         let there = keys(10..MATCHES + 10);
         matching.compare(&there, |key| there.contains(key));

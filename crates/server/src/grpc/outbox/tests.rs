@@ -1,4 +1,4 @@
-//! Notices that are taken, lost, forgotten, or not wanted any more.
+//! Tests of notifications that are acknowledged, lost, dropped by the client, or no longer needed.
 
 use prost::Message as _;
 use quorate_core::key::{DataId, Group, NamespaceId};
@@ -6,7 +6,7 @@ use quorate_core::key::{DataId, Group, NamespaceId};
 use super::*;
 use crate::grpc::wire::Payload;
 
-/// All configurations are there, and services have no instances.
+/// A stub in which all configs exist and services have no instances.
 struct Facts;
 
 impl super::Facts for Facts {
@@ -79,7 +79,7 @@ fn who_acknowledges_and_does_not_act_is_told_again() {
     assert_eq!(sent(&mut outbox, &mut now, 2), 2, "a change counts anew");
     outbox.acted(&key("a"));
     assert_eq!(sent(&mut outbox, &mut now, 30), 0);
-    // It may act before its acknowledgement is here.
+    // The client may act before its acknowledgment arrives.
     outbox.changed(&key("a"), TENANT_ABSENT);
     assert!(outbox.next(now, "", &Facts, || 7).is_some());
     outbox.acted(&key("a"));
@@ -130,7 +130,7 @@ fn a_client_may_take_one_notice_at_a_time() {
     assert!(outbox.next(now, "", &Facts, || 2).is_none());
     outbox.acknowledged(1, true, now);
     assert!(body(outbox.next(now, "", &Facts, || 2)).contains("\"b\""));
-    // One that is lost does not hold up the next for long.
+    // A lost notification delays the next one only until its timeout.
     let later = now + NOTICE_LIMIT;
     outbox.look(later, later, "", || 0);
     assert!(body(outbox.next(later, "", &Facts, || 3)).contains("\"c\""));

@@ -1,19 +1,19 @@
-//! What a client is told of: a configuration or a service; and how each module of the protocol calls
-//! it.
+//! The subject of a notification, either a config or a service, and its name in each module of the
+//! protocol.
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 
 use crate::access::{Place, Resource};
 
-/// One of them.
+/// A config or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Topic {
     Config(GroupKey),
     Service(ServiceKey),
 }
 
-/// Which module of the protocol a pattern is of.
+/// The protocol module that a pattern belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Module {
     Config,
@@ -30,7 +30,7 @@ impl Resource for Topic {
 }
 
 impl Topic {
-    /// Namespace, group and name.
+    /// Returns the namespace, group and name.
     pub(crate) fn parts(&self) -> [&str; 3] {
         match self {
             Self::Config(key) => [key.namespace(), key.group(), key.data_id()],
@@ -38,7 +38,7 @@ impl Topic {
         }
     }
 
-    /// As messages name it.
+    /// Returns the key in its wire format.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Config(key) => key.to_string(),
@@ -48,7 +48,7 @@ impl Topic {
 }
 
 impl Module {
-    /// Reads what [`Topic::text`] gives.
+    /// Parses the output of [`Topic::text`].
     pub(crate) fn topic(self, text: &str) -> Option<Topic> {
         match self {
             Self::Config => text.parse().ok().map(Topic::Config),
@@ -67,7 +67,7 @@ impl Module {
         }
     }
 
-    /// Topics in one batch of what matches a pattern.
+    /// Returns the number of keys per fuzzy watch batch.
     pub(crate) const fn batch(self) -> usize {
         match self {
             Self::Config => 20,

@@ -1,6 +1,9 @@
-//! Services over DNS, for clients that know nothing else: UDP and TCP on one port (`dns_listen`).
-//! What a name means is decided by [`names`], what is answered by [`answer`]; here are the sockets.
-//! Read only, and for names below `quorate.` and `nacos.` alone: everything else is refused.
+//! Service discovery over DNS, for clients without a Nacos SDK. This module has the UDP and TCP
+//! sockets, which share one port (`dns_listen`). [`names`] resolves names and [`answer`] builds
+//! responses.
+//!
+//! The server is read-only and serves only names below `quorate.` and `nacos.`. It refuses all
+//! other queries.
 
 mod answer;
 mod names;
@@ -22,17 +25,17 @@ use self::names::{Names, Old};
 use crate::app::App;
 use crate::listeners::DnsSockets;
 
-/// Largest question: names are short, and nothing else is in it.
+/// Maximum size of a query, which holds little more than a short name.
 const QUESTION_BYTES: usize = 4096;
-/// Connections at one time.
+/// Maximum number of concurrent TCP connections.
 const CONNECTIONS: usize = 256;
-/// So often names are read anew for one question: more only where this process is held up each time. Who has
-/// no answer asks again.
+/// Maximum number of index rebuilds for one query. More would be needed only if the process stalls
+/// each time. A client that gets no response retries.
 const TRIES: usize = 3;
-/// How long one may be silent, or take to accept an answer.
+/// Timeout for a TCP client to send a query or accept a response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What all questions share.
+/// The state shared by all queries.
 struct DnsServer {
     app: App,
     names: Names,
@@ -60,7 +63,7 @@ impl DnsServer {
     }
 }
 
-/// Answers until `stop`.
+/// Serves DNS until `stop` is canceled.
 pub(crate) async fn serve(
     sockets: DnsSockets,
     app: App,
@@ -81,7 +84,7 @@ pub(crate) async fn serve(
 async fn datagrams(socket: &UdpSocket, server: &DnsServer) {
     let mut question = [0; QUESTION_BYTES];
     loop {
-        // What a client's closed port reports is no reason to end.
+        // An error caused by a client's closed port must not stop the loop.
         let Ok((length, from)) = socket.recv_from(&mut question).await else { continue };
         let question = question.get(..length).unwrap_or_default();
         if let Some(answer) = server.answer(question, answer::Transport::Udp, from.ip()).await
@@ -100,7 +103,7 @@ async fn connections(
 ) {
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        // With all in use the others wait in the listener's queue.
+        // At the limit, new connections wait in the listen backlog.
         let Ok(place) = Arc::clone(&free).acquire_owned().await else { return };
         let (stream, _) = accept(listener).await;
         let Some(room) = server.app.room().place(Who::Client) else { continue };
@@ -115,7 +118,7 @@ async fn connections(
     }
 }
 
-/// Questions and answers one after the other, each behind its length.
+/// Serves the length-prefixed queries of a TCP connection, one at a time.
 async fn converse(mut stream: TcpStream, server: &DnsServer) -> io::Result<()> {
     let from = stream.peer_addr()?.ip();
     let mut question = [0; QUESTION_BYTES];

@@ -1,5 +1,6 @@
-//! One question, one answer: addresses (A, AAAA) and places (SRV) of the instances that clients may be
-//! sent to. Names that do not exist and types that a name does not have are told apart (RFC 2308).
+//! Builds DNS responses: A, AAAA and SRV records for the instances that may receive traffic. A
+//! nonexistent name (NXDOMAIN) is distinguished from a name without records of the requested type
+//! (RFC 2308).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,21 +17,23 @@ use crate::access::{Allowed, Caller, Read};
 use crate::app::App;
 use crate::operations::naming::services;
 
-/// How long an answer may be kept, in seconds, also one that there is nothing.
+/// TTL of positive and negative responses, in seconds.
 const TTL: u32 = 5;
-/// Largest datagram: no network on the way splits it (DNS flag day 2020).
+/// Maximum UDP response size that avoids IP fragmentation (DNS Flag Day 2020).
 const DATAGRAM_BYTES: u16 = 1232;
 
-/// How a question came.
+/// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
-    /// The answer has as many bytes as the client takes; if more are needed, it says so (TC).
+    /// The response is limited to the client's payload size, and has the TC flag if it is
+    /// truncated.
     Udp,
-    /// All that a length of two bytes can tell.
+    /// The response is limited to 65,535 bytes by its two-byte length prefix.
     Tcp,
 }
 
-/// Answers; `None`: it is no question. [`Old`]: the names have to be read anew for it.
+/// Builds the response to a query. Returns `None` if the message is not a query, and [`Old`] if the
+/// name index must be rebuilt first.
 pub(super) fn answer(
     asker: (&App, &Caller),
     names: &Names,
@@ -98,7 +101,7 @@ fn fill(
     if is_refused {
         return Ok(ResponseCode::Refused);
     }
-    // A node that has just started knows too little: clients ask another one.
+    // A starting node has incomplete data. SERVFAIL makes clients try another node.
     if !app.naming.is_settled() || !app.node.may_serve() || !app.node.has_state() {
         return Ok(ResponseCode::ServFail);
     }
@@ -128,7 +131,8 @@ fn fill(
     Ok(if is_known { ResponseCode::NoError } else { ResponseCode::NXDomain })
 }
 
-/// Answers with the instances that clients may be sent to. False: there is no such service any more.
+/// Adds records for the instances that may receive traffic. Returns false if the service no longer
+/// exists.
 fn instances(
     app: &App,
     service: &Allowed<Read, ServiceKey>,
@@ -139,7 +143,7 @@ fn instances(
     let listing = Filter::default().choose(&service.instances, service.threshold());
     let given = listing.instances.iter().map(AsRef::as_ref);
     let mut usable: Vec<&Instance> = given.filter(|it| it.healthy && it.weight > 0.0).collect();
-    // Many clients take the first: each time it is another one.
+    // Rotate the list, because many clients use the first record.
     let turn = usize::from(response.metadata.id).checked_rem(usable.len());
     usable.rotate_left(turn.unwrap_or_default());
     if asked.query_type == RecordType::SRV {
@@ -154,7 +158,8 @@ fn instances(
     service.exists
 }
 
-/// An address as a record of the wanted type. Who wants any type is given one (RFC 8482).
+/// Returns the address as record data if it has the requested type. `ANY` matches both types (RFC
+/// 8482).
 fn address(ip: IpAddr, wanted: RecordType) -> Option<RData> {
     let is_any = wanted == RecordType::ANY;
     match ip {
@@ -164,7 +169,7 @@ fn address(ip: IpAddr, wanted: RecordType) -> Option<RData> {
     }
 }
 
-/// Ports with names of their hosts, and the addresses of these names.
+/// Adds SRV records, and the addresses of their targets as additional records.
 fn places(instances: &[&Instance], name: &Name, response: &mut Message) {
     let largest = instances.iter().map(|it| it.weight).fold(1.0, f64::max);
     let mut seen = BTreeSet::new();
@@ -183,7 +188,8 @@ fn places(instances: &[&Instance], name: &Name, response: &mut Message) {
     }
 }
 
-/// A hundred for each 1, so that fractions count; less where the largest would not fit.
+/// Converts a weight to an SRV weight. Multiplies by 100 to keep fractions, or by less if the
+/// largest weight would overflow.
 fn srv_weight(weight: f64, largest: f64) -> u16 {
     let weight = (weight * (f64::from(u16::MAX) / largest).min(100.0)).round();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped to u16")]
@@ -191,7 +197,8 @@ fn srv_weight(weight: f64, largest: f64) -> u16 {
     weight
 }
 
-/// Who answers for the zone of a name. Nobody copies it, so the numbers in the middle are of no use.
+/// Returns the SOA record of a name's zone. There are no zone transfers, so the serial and refresh
+/// timers are unused.
 fn soa(of: &Name) -> Option<Record> {
     let name = |text| Name::from_ascii(text).ok();
     let zone = of.trim_to(1).to_lowercase();

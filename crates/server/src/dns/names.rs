@@ -1,12 +1,15 @@
-//! Names below `quorate.`, read from the right: `<service>.<group>.<namespace>.quorate.`. Namespace
-//! and group are one label each, the service is all that is left, dots included; a dot inside a label
-//! (`\.`) is a dot of the name. Two labels are the address of an instance: `10-0-0-1.ip.quorate.`
-//! Upper and lower case are the same.
+//! Resolves DNS names to services.
 //!
-//! And those of the reference since 3.3: `<service>.nacos.` and `<service>.<group>.nacos.`, of the public
-//! namespace; without a group, of the default one.
+//! Names below `quorate.` are read from the right: `<service>.<group>.<namespace>.quorate.`. The
+//! namespace and group are one label each. The service is the remainder, including dots. An escaped
+//! dot in a label (`\.`) is part of the name. `10-0-0-1.ip.quorate.` is the address of an instance.
+//! Names are case-insensitive.
 //!
-//! Names are resolved among the services that the `dns` role may read, so no response depends on any other service.
+//! The names of Nacos 3.3 are also supported: `<service>.nacos.` and `<service>.<group>.nacos.`.
+//! They use the `public` namespace, and the first form uses the default group.
+//!
+//! Names are resolved among the services that the `dns` role may read, so no response depends on
+//! any other service.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -26,34 +29,33 @@ use crate::app::{App, NoWalk};
 use crate::operations::naming::services;
 use crate::operations::waited::IsWaited;
 
-/// For a name that is not found the names are read anew, but no sooner: a new service is found at once
-/// by its own spelling, and after this by any.
+/// Minimum age of the index before a miss rebuilds it. A new service resolves immediately with its
+/// exact spelling, and after this time in any letter case.
 const FRESH: Duration = Duration::from_secs(1);
-/// Older ones are read anew in any case.
+/// Maximum age of the index, even for a hit.
 const OLD: Duration = Duration::from_secs(30);
-/// The label of all names.
+/// The top-level label of Quorate's names.
 const ZONE: &[u8] = b"quorate";
-/// That of the reference's names.
+/// The top-level label of Nacos's names.
 const OF_NACOS: &[u8] = b"nacos";
-/// Where services are that name no group.
+/// The group for names that have none.
 const DEFAULT_GROUP: &[u8] = b"DEFAULT_GROUP";
-/// That of addresses.
+/// The label below which instance addresses are named.
 const ADDRESSES: &[u8] = b"ip";
 
-/// What a name stands for.
+/// The result of resolving a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Meaning {
-    /// It is not below `quorate.`.
+    /// The name is outside the served zones.
     Foreign,
-    /// `quorate.` itself.
+    /// The zone apex.
     Zone,
-    /// An address.
+    /// The address of an instance.
     Address(IpAddr),
-    /// A service.
     Service(ServiceKey),
-    /// Nothing, but there are names below it.
+    /// An empty non-terminal: the name has no records, but names below it exist.
     Between,
-    /// There is nothing.
+    /// The name does not exist.
     Unknown,
     /// A name that the caller may not read, whether or not the service exists.
     Denied(QueriedName),
@@ -84,7 +86,7 @@ impl Resource for QueriedName {
     }
 }
 
-/// Services by their names in lower case, and the names above them.
+/// An index of services and their parent names, keyed by lowercase name.
 #[derive(Debug, Default)]
 struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
@@ -93,15 +95,15 @@ struct NameIndex {
     access_changes: u64,
 }
 
-/// The names that are known were read too long ago to tell: [`Names::renew`] them.
+/// The index is too old to resolve the name. Call [`Names::renew`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Old;
 
-/// The names that are known.
+/// The cached name index.
 #[derive(Debug)]
 pub(super) struct Names {
     known: Arc<Mutex<NameIndex>>,
-    /// They are read once for all who wait for it.
+    /// Serializes rebuilds, so that one rebuild serves all waiting queries.
     turn: Arc<Semaphore>,
 }
 
@@ -110,12 +112,12 @@ impl Names {
         Self { known: Arc::default(), turn: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Reads them anew, off the request threads.
+    /// Rebuilds the index on a blocking thread.
     pub(super) async fn renew(&self, app: &App) -> Result<(), NoWalk> {
         let known = Arc::clone(&self.known);
         let seen = known.lock().read;
         let renew = move |app: &App, is_waited: &IsWaited| {
-            // Another question may have had them read meanwhile.
+            // Another query may have rebuilt the index in the meantime.
             if known.lock().read != seen {
                 return;
             }
@@ -126,14 +128,14 @@ impl Names {
             let names = read(services.filter(|service| caller.can(service, Action::Read)));
             if is_waited.holds() {
                 let renewed = NameIndex { names, read: Some(Instant::now()), access_changes };
-                // Freed without the lock.
+                // The old index is dropped after the lock is released.
                 let _before = std::mem::replace(&mut *known.lock(), renewed);
             }
         };
         app.walk(&self.turn, renew).await
     }
 
-    /// What a name stands for.
+    /// Resolves a name.
     pub(super) fn find(&self, app: &App, caller: &Caller, name: &Name) -> Result<Meaning, Old> {
         let labels: Vec<&[u8]> = name.iter().collect();
         let Some((zone, labels)) = labels.split_last() else { return Ok(Meaning::Foreign) };
@@ -153,7 +155,8 @@ impl Names {
         }
     }
 
-    /// What the reference's form of a name stands for. What is no group is a part of the service's name.
+    /// Resolves a name in Nacos's form. If the last label is not a group, it is part of the service
+    /// name.
     fn find_public(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
         if labels.is_empty() {
             return Ok(Meaning::Zone);
@@ -172,7 +175,7 @@ impl Names {
         })
     }
 
-    /// What a name stands for that ends with its namespace.
+    /// Resolves labels that end with a namespace.
     fn find_service(&self, app: &App, caller: &Caller, labels: &[&[u8]]) -> Result<Meaning, Old> {
         let Some(text) = joined(labels) else { return Ok(Meaning::Unknown) };
         Ok(match self.look_up(&text.to_lowercase(), app.access.changes())? {
@@ -209,7 +212,7 @@ impl Names {
     }
 }
 
-/// The labels left of the zone, largest first, as keys of services are written.
+/// Joins the labels left of the zone into the form of a service key: namespace, group, service.
 fn joined(labels: &[&[u8]]) -> Option<String> {
     let texts: Vec<&str> =
         labels.iter().map(|label| std::str::from_utf8(label).ok()).collect::<Option<_>>()?;
@@ -230,7 +233,8 @@ fn read(services: impl IntoIterator<Item = ServiceKey>) -> HashMap<String, Optio
     let mut names: HashMap<String, Option<ServiceKey>> = HashMap::new();
     for service in services {
         let text = service.as_str().to_lowercase();
-        // `a.b` lies below `b`, that below its group, that below its namespace.
+        // Add the parents: `a.b` is below `b`, which is below its group, which is below its
+        // namespace.
         let name_at = text.rfind(SEPARATOR).unwrap_or_default();
         let dots = text.match_indices('.').map(|(at, _)| at).filter(|at| *at > name_at);
         for dot in dots {
@@ -241,13 +245,14 @@ fn read(services: impl IntoIterator<Item = ServiceKey>) -> HashMap<String, Optio
         for (end, _) in text.match_indices(SEPARATOR) {
             names.entry(text.get(..end).unwrap_or_default().to_owned()).or_default();
         }
-        // Of two that differ by case alone the first one counts.
+        // If two services differ only in case, the first one wins.
         names.entry(text).or_default().get_or_insert(service);
     }
     names
 }
 
-/// The name of an address: four or eight numbers, so that it is a host name wherever it is used.
+/// Returns the DNS name of an address. It always has four or eight numbers, so that it is a valid
+/// host name everywhere.
 pub(super) fn name_of(ip: IpAddr) -> String {
     let parts: Vec<String> = match ip {
         IpAddr::V4(ip) => ip.octets().iter().map(ToString::to_string).collect(),

@@ -1,7 +1,7 @@
-//! The timestamps of log entries: a date for display, and steady time for expiry.
+//! The timestamps of log entries: a date for display, and monotonic cluster time for expiry.
 //!
-//! Steady time follows the monotonic clock ([`steady`]). The date is the wall-clock time that most
-//! members agree on. A node whose wall clock is wrong is outvoted and logs an error.
+//! Monotonic cluster time follows the monotonic clock ([`steady`]). The date is the wall-clock time
+//! that most members agree on. A node whose wall clock is wrong is outvoted and logs an error.
 
 mod steady;
 
@@ -27,14 +27,14 @@ const EARLIEST_MS: u64 = 1_735_689_600_000;
 /// Time for which a member's clock reading stays valid.
 const HEARD: Duration = Duration::from_secs(10);
 
-/// This node's source of dates and steady time.
+/// This node's source of dates and monotonic cluster time.
 #[derive(Debug)]
 pub(crate) struct Clock {
     wall: WallClock,
     steady: Mutex<SteadyClock>,
-    /// Notified when steady time is set back.
+    /// Notified when monotonic cluster time is set back.
     set_back: Notify,
-    /// Whether the cluster's feature level stores steady time separately from the date.
+    /// Whether the cluster's feature level stores monotonic cluster time separately from the date.
     is_apart: AtomicBool,
     dates: Mutex<Dates>,
 }
@@ -87,13 +87,13 @@ impl Clock {
         self.dates.lock().last = (state.time, Instant::now());
     }
 
-    /// Resolves after steady time was set back to the timestamp of an entry. The entry may be old,
-    /// and only the peers know how much time has passed since.
+    /// Resolves after monotonic cluster time was set back to the timestamp of an entry. The entry
+    /// may be old, and only the peers know how much time has passed since.
     pub(crate) async fn was_set_back(&self) {
         self.set_back.notified().await;
     }
 
-    /// Records a peer's steady time.
+    /// Records a peer's monotonic cluster time.
     pub(crate) fn observe_steady(&self, member: NodeId, reading: Reading) {
         self.steady.lock().observe(member, reading);
     }
@@ -122,12 +122,12 @@ impl Clock {
         }
     }
 
-    /// Returns this node's wall clock and steady time, for its peers.
+    /// Returns this node's wall clock and monotonic cluster time, for its peers.
     pub(crate) fn read(&self) -> (u64, Reading) {
         (self.wall.read(), self.steady.lock().read())
     }
 
-    /// Returns the current steady time.
+    /// Returns the current monotonic cluster time.
     pub(crate) fn steady(&self) -> SteadyTime {
         self.steady.lock().now()
     }
@@ -190,7 +190,8 @@ mod tests {
     const DAY: u64 = 1_750_000_000_000;
     const HOUR: u64 = 3_600_000;
 
-    /// Returns an adjustable wall clock, and a [`Clock`] that resumes at this date and steady time.
+    /// Returns an adjustable wall clock, and a [`Clock`] that resumes at this date and monotonic
+    /// cluster time.
     fn clock(date: u64, steady: u64, level: u32) -> (Arc<AtomicU64>, Clock) {
         let wall = Arc::new(AtomicU64::new(date));
         let read = Arc::clone(&wall);
@@ -246,7 +247,7 @@ mod tests {
         let (wall, clock) = clock(DAY, 0, time::LEVEL);
         clock.observe_date(2, DAY + 40);
         clock.observe_date(3, DAY + 50);
-        assert_eq!(clock.date(), LogTime(DAY), "its own is good enough");
+        assert_eq!(clock.date(), LogTime(DAY), "the local clock agrees with the majority");
         wall.store(DAY + HOUR, Ordering::Relaxed);
         advance(Duration::from_secs(1)).await;
         assert_eq!(clock.date(), LogTime(DAY + 1040));
@@ -257,7 +258,7 @@ mod tests {
         assert!(!clock.dates.lock().is_wrong);
         wall.store(DAY + HOUR, Ordering::Relaxed);
         advance(HEARD).await;
-        assert_eq!(clock.date(), LogTime(DAY + HOUR), "there is no other");
+        assert_eq!(clock.date(), LogTime(DAY + HOUR), "the peer readings have expired");
     }
 
     #[test]

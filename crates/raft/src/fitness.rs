@@ -275,8 +275,8 @@ mod tests {
         let unknown = (Space::Enough, None);
         assert!(!of(&[full, there]) && !of(&[there, there]) && !of(&[]));
         assert!(of(&[full, full]) && of(&[full, away]) && of(&[(Space::Spent, AWAY), full]));
-        assert!(!of(&[away, away]), "no majority, but not for want of space");
-        assert!(!of(&[full, unknown]), "a new leader asks first");
+        assert!(!of(&[away, away]), "the quorum is lost for another reason");
+        assert!(!of(&[full, unknown]), "an unknown voter may have space");
         assert!(!of(&[full, full, there, there]) && of(&[full, full, full, there]));
         assert!(!of(&[full, away, away, away]));
     }

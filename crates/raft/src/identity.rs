@@ -83,7 +83,7 @@ struct NodeFile {
     made_at_level: u32,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's form")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_zero(level: &u32) -> bool {
     *level == 0
 }

@@ -2,7 +2,7 @@
 //!
 //! This node long-polls each peer for the changes after the version that it has. The requests also
 //! carry the heartbeats that this node received for the peer's clients. A peer that does not
-//! respond is marked silent, and its clients move to the node that they contact next.
+//! respond is marked unreachable, and its clients move to the node that they contact next.
 
 mod known;
 
@@ -46,7 +46,7 @@ const SLACK: Duration = Duration::from_secs(2);
 const PACE: Duration = Duration::from_millis(50);
 /// Retry delay for a peer that does not respond.
 const AGAIN: Duration = Duration::from_millis(250);
-/// Time without a response after which a peer is marked silent.
+/// Time without a response after which a peer is marked unreachable.
 const SILENT: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peers' latest changes on demand.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -58,12 +58,12 @@ const LATE: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time after which a node without a leader falls back to its cached instances.
 const ALONE: Duration = Duration::from_secs(10);
-/// Time after which a silent node's instances are removed, unless their clients appear on another
-/// node. nacos-sdk-python registers again only every 30 s, and skips a turn if it has not
+/// Time after which an unreachable node's instances are removed, unless their clients appear on
+/// another node. nacos-sdk-python registers again only every 30 s, and skips a turn if it has not
 /// reconnected by then.
 const GRACE: Duration = Duration::from_secs(45);
-/// Time after which held-back instances are removed too. Nacos removes all instances after this
-/// time.
+/// Time after which retained orphan instances are removed too. Nacos removes all instances after
+/// this time.
 const LONGEST: Duration = Duration::from_secs(180);
 
 /// A sync request to the node that owns an instance set or has a copy of it.
@@ -88,7 +88,7 @@ struct Silent {
     own: SetId,
     /// Whether the node has finished its initial sync.
     is_settled: bool,
-    /// Each ownerless set, with the milliseconds since its owner went silent.
+    /// Each orphaned set, with the milliseconds since its owner became unreachable.
     sets: Vec<(SetId, u64)>,
 }
 
@@ -287,7 +287,7 @@ impl Instances {
         self.settled.send_replace(true);
     }
 
-    /// Expires instances, including those of silent nodes.
+    /// Expires instances, including those of unreachable nodes.
     fn tend(&self, now: Instant) {
         let registry = &self.registry;
         registry.look(now);
@@ -355,7 +355,7 @@ impl Instances {
                             why,
                             "cannot sync ephemeral instances from peer"
                         );
-                        // This process may have been paused itself, so limit how far the silence is
+                        // This process may have been paused itself, so limit how far the outage is
                         // backdated.
                         let now = Instant::now();
                         let least = now.checked_sub(HELD + SLACK + SILENT).unwrap_or(now);
@@ -367,8 +367,8 @@ impl Instances {
         }
     }
 
-    /// Fetches a peer's ownerless sets, such as this node's own from before its restart. Returns
-    /// the peer's own set once the peer has finished its initial sync.
+    /// Fetches a peer's orphaned sets, such as this node's own from before its restart. Returns the
+    /// peer's own set once the peer has finished its initial sync.
     async fn learn(&self, id: NodeId) -> Result<Option<SetId>, String> {
         let question = Question::Silent { own: self.registry.me() };
         let silent = self.ask(id, &question).await?;

@@ -304,7 +304,7 @@ pub(crate) fn position(state: &State) -> io::Result<(Option<LogId>, StoredMember
     Ok((header.applied.map(|(term, index)| log_id(term, index)), members))
 }
 
-/// A snapshot builder that returns the current snapshot, or writes one from a frozen state.
+/// A snapshot builder that returns the current snapshot, or writes one from a point-in-time state.
 #[derive(Debug)]
 pub(crate) struct Builder {
     state: Option<State>,
@@ -323,7 +323,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Writes a frozen state to a snapshot file, concurrently with apply.
+/// Writes a point-in-time state to a snapshot file, concurrently with apply.
 pub(crate) async fn build(
     host: &Host,
     snapshots: Arc<SnapshotDir>,

@@ -173,9 +173,13 @@ mod tests {
         let met = Met::default();
         assert_eq!(met.judge(&who(3, 1)), Judgement::Welcome);
         assert_eq!(met.judge(&who(3, 1)), Judgement::Welcome);
-        let Judgement::Refused(copy) = met.judge(&who(3, 2)) else { panic!("a copy") };
+        let Judgement::Refused(copy) = met.judge(&who(3, 2)) else {
+            panic!("a copy must be rejected")
+        };
         assert!(copy.contains("copied"), "{copy}");
-        let Judgement::Refused(old) = met.judge(&who(2, 3)) else { panic!("an old one") };
+        let Judgement::Refused(old) = met.judge(&who(2, 3)) else {
+            panic!("an outdated copy must be rejected")
+        };
         assert!(old.contains("is an outdated copy"), "{old}");
         let before = Run { starts: 3, nonce: 1 };
         let later = who(4, 4);
@@ -191,7 +195,7 @@ mod tests {
         let met = Met::default();
         assert!(met.admits(7, Some(Run { starts: 3, nonce: 1 })));
         assert!(!met.admits(7, Some(Run { starts: 4, nonce: 1 })));
-        assert!(met.admits(7, None), "release 0.1 does not tell");
+        assert!(met.admits(7, None), "release 0.1 sends no incarnation");
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Node {
         &self.inner.applied.naming
     }
 
-    /// Returns the current steady time, which a leader would put in a new entry.
+    /// Returns the current monotonic cluster time, which a leader would put in a new entry.
     #[must_use]
     pub fn steady_time(&self) -> SteadyTime {
         self.inner.applied.clock.steady()

@@ -1,6 +1,6 @@
 //! Batches the leader's proposals before submitting them to Raft. Proposals that arrive while a
-//! batch (a round) is in flight form the next one, so that one fsync per disk and one message per
-//! follower serve many writes (`docs/decisions/writes-in-rounds.md`).
+//! batch is in flight form the next one, so that one fsync per disk and one message per follower
+//! serve many writes (`docs/decisions/writes-in-rounds.md`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,19 +160,23 @@ mod tests {
             let next = rounds.next();
             tokio::pin!(next);
             give(&sender, 2).await;
-            assert!(poll!(next.as_mut()).is_pending(), "the first is under way");
+            assert!(poll!(next.as_mut()).is_pending(), "the first batch is in flight");
             drop(round);
             let (second, _) = next.await.unwrap();
             assert_eq!((first.len(), second.len()), (1, 2));
         }
-        assert_eq!(begin.elapsed(), Duration::ZERO, "nobody waits for time");
+        assert_eq!(begin.elapsed(), Duration::ZERO, "no timer was needed");
 
         give(&sender, 1).await;
         let (third, slow) = rounds.next().await.unwrap();
-        assert_eq!((third.len(), begin.elapsed()), (1, GATHERING), "one of two came back");
+        assert_eq!((third.len(), begin.elapsed()), (1, GATHERING), "lingers for the second client");
         give(&sender, 1).await;
         let (fourth, _) = rounds.next().await.unwrap();
-        assert_eq!((fourth.len(), begin.elapsed()), (1, GATHERING + LONGEST), "not for ever");
+        assert_eq!(
+            (fourth.len(), begin.elapsed()),
+            (1, GATHERING + LONGEST),
+            "the wait for a slow batch is bounded"
+        );
         drop((slow, sender));
         assert!(rounds.next().await.is_none());
     }

@@ -158,7 +158,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(5);
 
     fn silent(text: &str) -> Option<Problem> {
-        Some(Problem::new(format!("{text} does not answer"), "start it"))
+        Some(Problem::new(format!("{text} is unreachable"), "start it"))
     }
 
     #[tokio::test(start_paused = true)]
@@ -175,7 +175,7 @@ mod tests {
         problems.set(About::Silence(1), silent("a"), PATIENCE);
         assert_eq!(
             problems.all().first().map(ToString::to_string).as_deref(),
-            Some("a does not answer: start it")
+            Some("a is unreachable: start it")
         );
         // A change of text does not raise a second alarm.
         problems.set(About::Silence(1), silent("b"), PATIENCE);
@@ -190,7 +190,7 @@ mod tests {
         let mut says = |problem| note(&mut lasting, About::Leader, problem, Duration::ZERO);
         assert_eq!(says(silent("a")), silent("a").map(News::Begins));
         assert_eq!(says(silent("b")), None);
-        assert_eq!(says(None), Some(News::Over("a does not answer".to_owned())));
+        assert_eq!(says(None), Some(News::Over("a is unreachable".to_owned())));
         assert_eq!(says(None), None);
     }
 

@@ -5,9 +5,9 @@
 /// - 1: release 0.1
 /// - 2: the feature level itself, retired nodes and checkpoints
 /// - 3: history, gray releases, namespaces and atomic changes
-/// - 4: KV entries (cells)
-/// - 5: gray releases that are removed with their config
-/// - 6: steady time stored separately from the date
+/// - 4: KV entries
+/// - 5: gray releases that are withdrawn when their config is removed
+/// - 6: monotonic cluster time stored separately from the date
 /// - 7: access control
 pub const FEATURE_LEVEL: u32 = 7;
 

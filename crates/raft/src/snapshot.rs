@@ -285,7 +285,7 @@ impl SnapshotDir {
             .map(|(meta, file)| RaftSnapshot { meta: meta.clone(), snapshot: file.clone() })
     }
 
-    /// Writes a frozen state to a file and makes it the current snapshot. Blocking and
+    /// Writes a point-in-time state to a file and makes it the current snapshot. Blocking and
     /// rate-limited.
     ///
     /// # Errors

@@ -1,9 +1,9 @@
-//! This node's estimate of steady time, the monotonic cluster time by which locks expire.
+//! This node's estimate of monotonic cluster time, by which locks expire.
 //!
-//! Steady time must never advance faster than real time from one log entry to a later one. Nodes
-//! can disagree on it: a majority that restarts resumes at its last timestamp, while a node that
-//! kept running has counted the outage. The log settles the disagreement. The first timestamped
-//! entry of a term starts a new timeline, which is the clock of that term's leader:
+//! Monotonic cluster time must never advance faster than real time from one log entry to a later
+//! one. Nodes can disagree on it: a majority that restarts resumes at its last timestamp, while a
+//! node that kept running has counted the outage. The log settles the disagreement. The first
+//! timestamped entry of a term starts a new timeline, which is the clock of that term's leader:
 //!
 //! - The leader stamps nothing before it has applied an entry of its own term, and so all earlier
 //!   timestamps. From its first timestamp on, it ignores the other nodes' clocks.
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::types::NodeId;
 
-/// A node's steady time at one moment.
+/// A node's monotonic cluster time at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reading {
     /// Microseconds, because nodes that adopt each other's time would round milliseconds up
@@ -37,7 +37,7 @@ pub(crate) struct StampedEntry {
     pub(crate) revision: Revision,
 }
 
-/// The source of this node's steady time.
+/// The source of this node's monotonic cluster time.
 #[derive(Debug, Clone, Copy)]
 enum Timeline {
     /// This process has stamped an entry as the leader of this term.
@@ -47,11 +47,11 @@ enum Timeline {
     Followed { term: Option<u64>, since: Revision },
 }
 
-/// Steady time minus the time since [`SteadyClock::started`], in microseconds.
+/// Monotonic cluster time minus the time since [`SteadyClock::started`], in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Offset(i128);
 
-/// Steady time as an offset from the monotonic clock.
+/// Monotonic cluster time as an offset from the monotonic clock.
 #[derive(Debug)]
 pub(super) struct SteadyClock {
     started: Instant,

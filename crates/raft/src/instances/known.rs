@@ -21,7 +21,7 @@ const SHARE: u32 = 100;
 const NAME: &str = "instances.known";
 /// The start of the first line, which ends with the MD5 of the rest of the file. The rest is the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
-/// milliseconds for which its node had been silent, and by its length.
+/// milliseconds for which its node had been unreachable, and by its length.
 const HEAD: &str = "quorate instances 1";
 
 impl Instances {
@@ -60,9 +60,9 @@ impl Instances {
         }
     }
 
-    /// Loads the cache file. With a `limit`, its nodes count as silent since the file was written,
-    /// and an older file is ignored. Without one, they count as silent from now. A corrupt file is
-    /// ignored, because the clients register again.
+    /// Loads the cache file. With a `limit`, its nodes count as unreachable since the file was
+    /// written, and an older file is ignored. Without one, they count as unreachable from now. A
+    /// corrupt file is ignored, because the clients register again.
     pub(super) async fn load(&self, limit: Option<Duration>) {
         let path = self.directory.join(NAME);
         let read = self.host().blocking(move || parts(&std::fs::read(path).ok()?)).await;
@@ -107,7 +107,7 @@ fn written(registry: &Registry, now_ms: u64) -> Vec<u8> {
 }
 
 /// Parses the cache file into its write time and its deltas, each with the time for which its node
-/// had been silent.
+/// had been unreachable.
 fn parts(text: &[u8]) -> Option<(u64, Vec<(Duration, Delta)>)> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     let (head, body) = (text.get(..end)?, text.get(end + 1..)?);

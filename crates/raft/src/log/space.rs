@@ -167,7 +167,7 @@ mod tests {
         gauges.close();
         assert!(gauges.takes(1));
         gauges.set_next(false);
-        assert!(gauges.takes(1), "closed for another segment");
+        assert!(gauges.takes(1), "the flag belonged to an earlier segment");
         gauges.close();
         assert_eq!(gauges.space(), Space::Spent);
         gauges.set_next(true);

@@ -179,7 +179,7 @@ async fn segments_roll_and_purge_deletes_them() {
     assert_eq!(log.handle.index_keeping(u64::MAX), 0);
 
     log.store.purge(id(1, 249)).await.unwrap();
-    until("old segments go", || log.segments().len() == 2);
+    until("old segments are deleted", || log.segments().len() == 2);
     assert_eq!(log.handle.live_bytes(), 50 * 130);
     let left = log.segments();
     assert_eq!(left.last(), all.last());
@@ -195,7 +195,7 @@ async fn segments_roll_and_purge_deletes_them() {
     log.store.purge(id(5, 1000)).await.unwrap();
     assert_eq!(log.handle.last_log_id(), Some(id(5, 1000)));
     log.append(vec![entry(5, 1001, 1)]).await.unwrap();
-    until("all but the newest go", || log.segments().len() == 1);
+    until("all but the newest segment are deleted", || log.segments().len() == 1);
     let mut log = log.reopen().await;
     assert_eq!(log.all().await, [entry(5, 1001, 1)]);
     assert_eq!(log.handle.purged(), Some(id(5, 1000)));
@@ -212,8 +212,8 @@ async fn disk_use_is_bounded_by_purging() {
         }
     }
     log.store.save_vote(&Vote::new(1, 1)).await.unwrap();
-    until("old segments go", || log.segments().len() <= 2);
-    until("the gauge follows", || {
+    until("old segments are deleted", || log.segments().len() <= 2);
+    until("the gauge matches the file sizes", || {
         let files = fs::read_dir(log.dir.path()).unwrap();
         let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
         log.handle.metrics().disk_bytes.get() == i64::try_from(bytes).unwrap()
@@ -240,7 +240,7 @@ async fn queued_appends_share_one_fsync() {
     let written = log.handle.metrics().appended_bytes.clone();
     let total = written.get();
     log.store.save_committed(Some(id(1, 3))).await.unwrap();
-    until("it is written", || written.get() > total);
+    until("the commit index is written", || written.get() > total);
     assert_eq!(log.fsyncs(), before + 1);
 }
 
@@ -358,7 +358,7 @@ async fn an_entry_may_be_larger_than_a_segment() {
     assert!(limited == [entry(1, 3, 10 << 20)]);
     log.store.purge(id(1, 3)).await.unwrap();
     log.append(entries(60..61, 100)).await.unwrap();
-    until("the large one goes", || log.handle.metrics().disk_bytes.get() < 1 << 20);
+    until("the large segment is deleted", || log.handle.metrics().disk_bytes.get() < 1 << 20);
 }
 
 #[tokio::test]
@@ -429,15 +429,15 @@ async fn a_full_disk_delays_and_loses_nothing() {
     log.disk.faults.full.store(true, Ordering::SeqCst);
     let fsyncs = log.fsyncs();
     let flushed = log.submit(entries(3..200, 100)).await.unwrap();
-    until("the space is spent", || log.handle.space() == Space::Spent);
-    until("the disk is at it", || log.handle.busy_for() > Duration::from_millis(300));
+    until("disk space is exhausted", || log.handle.space() == Space::Spent);
+    until("the writer is blocked", || log.handle.busy_for() > Duration::from_millis(300));
     assert_eq!(log.all().await.len(), 200);
     assert_eq!(log.fsyncs(), fsyncs);
     assert!(log.handle.metrics().full.get() > 0);
     log.disk.faults.full.store(false, Ordering::SeqCst);
     flushed.await.unwrap().unwrap();
-    until("there is space", || log.handle.space() == Space::Enough);
-    until("the disk rests", || log.handle.busy_for() == Duration::ZERO);
+    until("disk space is available", || log.handle.space() == Space::Enough);
+    until("the writer is idle", || log.handle.busy_for() == Duration::ZERO);
     assert_eq!(log.handle.metrics().full.get(), 0);
     let mut log = log.reopen().await;
     assert_eq!(log.all().await.len(), 200);
@@ -445,7 +445,7 @@ async fn a_full_disk_delays_and_loses_nothing() {
     // Shutdown drops the operations that cannot be written.
     log.disk.faults.full.store(true, Ordering::SeqCst);
     let flushed = log.submit(entries(200..201, 100)).await.unwrap();
-    until("the space is spent", || log.handle.space() == Space::Spent);
+    until("disk space is exhausted", || log.handle.space() == Space::Spent);
     log.handle.shutdown();
     assert!(flushed.await.unwrap().is_err());
     assert_eq!(log.reopen().await.all().await.len(), 200);

@@ -461,7 +461,7 @@ impl Inner {
         !self.is_silent(id) && self.hello(&address).await.is_ok_and(|reply| reply.node_id == id)
     }
 
-    /// Waits until Raft's metrics meet a condition, at most as long as a member may be silent.
+    /// Waits until Raft's metrics meet a condition, at most for the unreachability timeout.
     async fn await_metrics(&self, condition: impl Fn() -> bool) {
         let mut metrics = self.raft.data_metrics();
         let met = async { while !condition() && metrics.changed().await.is_ok() {} };

@@ -164,7 +164,11 @@ mod tests {
         hearing.note_strange(Stranger::Known("b:1".to_owned()));
         assert_eq!(hearing.strange().len(), 1);
         hearing.strange.lock().remove(&Stranger::Known("b:1".to_owned()));
-        assert_eq!(hearing.strange(), BTreeSet::new(), "it was most likely b");
+        assert_eq!(
+            hearing.strange(),
+            BTreeSet::new(),
+            "the unidentified caller is attributed to b"
+        );
         tokio::time::advance(CALLS_PAUSE).await;
         assert_eq!(hearing.strange(), BTreeSet::new());
         (0..100).for_each(|at| hearing.note_strange(Stranger::Unknown(format!("c:{at}"))));

@@ -42,7 +42,7 @@ fn a_start_reads_the_head_alone_and_the_rest_is_verified_before_the_log_is_purge
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&path, bytes).unwrap();
     let dir = begun(home.path());
-    assert_eq!(position(&dir), Some(log_id(1, 5)), "the start does not see it");
+    assert_eq!(position(&dir), Some(log_id(1, 5)), "startup reads only the header");
     assert!(!dir.verify_newest(&host));
     assert_eq!(dir.verified(), None);
     dir.build(&host, &state, meta).unwrap();

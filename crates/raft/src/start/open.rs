@@ -357,7 +357,7 @@ mod tests {
         // Raft publishes its metrics shortly after it is created.
         let told = |metrics: &openraft::RaftMetrics<_>| metrics.last_applied.is_some();
         let wait = node.inner.raft.wait(Some(Duration::from_secs(10)));
-        wait.metrics(told, "figures").await.unwrap();
+        wait.metrics(told, "an entry is applied").await.unwrap();
         let status = node.status();
         assert_eq!((status.applied_index, status.last_index), (Some(1), Some(1)));
         node.stop().await;

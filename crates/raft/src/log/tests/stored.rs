@@ -54,7 +54,7 @@ fn one_record_of_each_kind_has_the_bytes_that_it_had() {
     }
     let differs = written.lines().zip(RECORDS.lines()).find(|(now, then)| now != then);
     assert_eq!(differs, None, "written, expected");
-    assert!(written == RECORDS, "not as many as expected:\n{written}");
+    assert!(written == RECORDS, "the number of records differs:\n{written}");
 }
 
 /// Returns a closed log of three entries, its only segment, and the offset at which its records
@@ -99,7 +99,7 @@ async fn a_record_of_a_later_release_is_refused_and_not_cut_off() {
             let want = format!("00000001.seg at offset {begin}");
             assert!(text.contains(&want) && text.contains("newer release"), "{text}");
         }
-        assert!(fs::read(&path).unwrap() == before, "it stays as it is");
+        assert!(fs::read(&path).unwrap() == before, "the segment must not be modified");
     }
 }
 

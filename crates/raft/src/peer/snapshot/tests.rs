@@ -124,7 +124,9 @@ impl Peer {
                 self.restart();
                 (Prefix::default(), Some(vote_out(&vote())))
             }
-            Next::Await(_) => return Err(Status::unavailable("it is asked for once here")),
+            Next::Await(_) => {
+                return Err(Status::unavailable("unexpected wait for an installation"));
+            }
         };
         Ok(wire::SnapshotHeld { bytes: held.bytes, checksum: held.checksum, vote })
     }
@@ -190,7 +192,11 @@ async fn what_came_outlives_the_process_and_is_used_for_the_same_file_alone() {
     peer.get(&first, is_cut).await.unwrap_err();
     peer.carried();
     assert_eq!(peer.get(&second, |_| [false; 2]).await.unwrap(), vote());
-    assert_eq!(peer.carried(), second.snapshot.size_bytes(), "all of it: it is another file");
+    assert_eq!(
+        peer.carried(),
+        second.snapshot.size_bytes(),
+        "a different snapshot is sent in full"
+    );
     assert_eq!(peer.dir.current().unwrap().meta.last_log_id, second.meta.last_log_id);
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct HistoryFilter {
     pub(crate) data_id: TextMatcher,
     /// Only the last removals of configurations that are not there.
     pub(crate) is_removed: bool,
+    /// Only the entries that this revision wrote.
+    pub(crate) revision: Option<u64>,
     /// Where the last step ended.
     pub(crate) before: Option<u64>,
     pub(crate) most: usize,
@@ -52,17 +54,20 @@ pub(crate) fn step(
 ) -> (Vec<WholeRecord>, Option<u64>) {
     /// Records that are looked at, and bytes that are read: each keeps a content.
     const MOST: (usize, usize) = (50_000, 32 << 20);
-    let HistoryFilter { within, group, data_id, is_removed, before, most } = wanted;
+    let HistoryFilter { within, group, data_id, is_removed, revision, before, most } = wanted;
     let state = node.store().freeze();
     let is_wanted = |stub: &Stub| {
         within.as_ref().is_none_or(|it| it.as_str() == stub.key.namespace())
             && group.matches(stub.key.group())
             && data_id.matches(stub.key.data_id())
             && (!is_removed || is_last_removal(&state, stub))
+            && revision.is_none_or(|revision| stub.revision.0 == revision)
             && caller.sees(&stub.key)
     };
     let (mut shown, mut bytes) = (Vec::new(), 0);
     let all = is_waited.during(state.history_before(before.unwrap_or(u64::MAX)));
+    // Revisions grow with IDs, so the scan can end at the first older entry.
+    let all = all.take_while(|stub| revision.is_none_or(|revision| stub.revision.0 >= revision));
     let mut all = all.zip(1..).peekable();
     while let Some((stub, looked)) = all.next() {
         if is_wanted(stub) {

@@ -5,7 +5,7 @@ use quorate_core::kind::history::{Kept, Operation};
 use serde_json::{Value, json};
 
 use super::super::response::Refused;
-use super::{ViewParameters, no_place, row, walk};
+use super::{ViewParameters, bad, no_place, row, walk};
 use crate::access::Caller;
 use crate::app::App;
 use crate::operations::history::{self, HistoryFilter, WholeRecord};
@@ -22,7 +22,10 @@ pub(super) async fn answer(
     let like =
         |name| Ok::<_, Refused>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()));
     let before = parameters.text("after")?;
+    let revision = parameters.text("revision")?.map(|text| text.trim().parse()).transpose();
+    let revision = revision.map_err(|_| bad("revision must be a non-negative integer"))?;
     let wanted = HistoryFilter {
+        revision,
         within: parameters.namespace()?,
         group: like("group")?,
         data_id: like("dataId")?,
@@ -34,7 +37,13 @@ pub(super) async fn answer(
         walk(app, move |app, is_waited| history::step(&app.node, &caller, &wanted, is_waited))
             .await?;
     let rows: Vec<Value> = records.iter().map(shown).collect();
-    Ok(json!({"records": rows, "next": next.map(|id| id.to_string())}))
+    let mut page = json!({"records": rows, "next": next.map(|id| id.to_string())});
+    // The total lets a client detect entries that have expired or that the caller cannot read.
+    let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
+    if let (Some(page), Some(_), Some(total @ 1..)) = (page.as_object_mut(), revision, total) {
+        page.insert("revisionChanges".to_owned(), total.into());
+    }
+    Ok(page)
 }
 
 /// What cannot be read of a damaged record is null.

@@ -1,4 +1,4 @@
-//! Daily work by the command line: what people type, and what they get.
+//! Everyday CLI workflows, from the command that a user types to its output.
 
 use std::fs;
 use std::future::ready;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::harness::{Cluster, Printed, quorate_with};
 use crate::migrate::answering;
 
-/// A node, and a person who works at it.
+/// A node and a CLI user with an empty home directory.
 struct Person {
     cluster: Cluster,
     home: tempfile::TempDir,
@@ -43,14 +43,14 @@ impl Person {
 }
 
 #[tokio::test]
-async fn a_configuration_is_published_changed_and_put_back() {
+async fn config_commands_publish_edit_and_roll_back() {
     let person = Person::new().await;
-    // As an editor of another system saves it.
+    // A Windows editor adds a byte order mark and CRLF.
     person.saves("app.yaml", b"\xef\xbb\xbfa: 1\r\nb: 2\r\n");
     let line = "config publish app.yaml ~/app.yaml --tags x,y --description first";
     assert!(person.types(line).await.starts_with("created public/DEFAULT_GROUP/app.yaml"));
     assert_eq!(person.types("config get app.yaml").await, "a: 1\nb: 2\n");
-    assert!(person.types("config publish app.yaml ~/app.yaml").await.contains("is so already"));
+    assert!(person.types("config publish app.yaml ~/app.yaml").await.contains("is unchanged"));
 
     let shown =
         person.type_with("config publish app.yaml --dry-run", &[], "a: 1\nb: 3\n").await.done();
@@ -74,18 +74,19 @@ async fn a_configuration_is_published_changed_and_put_back() {
     assert_eq!(person.types("config get app.yaml").await, "a: 1\nb: 2\n");
     person.types("config rm app.yaml").await;
     let absent = person.type_with("config get app.yaml", &[], "").await.refused();
-    assert!(absent.contains("public/DEFAULT_GROUP/app.yaml is not there"), "{absent}");
-    // Which line is the password?
+    let expected = r#""app.yaml" not found in namespace "public", group "DEFAULT_GROUP""#;
+    assert!(absent.contains(expected), "{absent}");
+    // Standard input cannot supply both the password and the content.
     for line in ["publish app.yaml", "diff app.yaml --file -"] {
         let line = format!("config {line} --username eve");
         let refused = person.type_with(&line, &[], "a: 1\nb: 2\n").await.refused();
-        assert!(refused.contains("name a file for the content"), "{refused}");
+        assert!(refused.contains("pass the content with --file"), "{refused}");
     }
 }
 
-/// A command may outlive its token.
+/// A command can outlive its token.
 #[tokio::test]
-async fn who_is_known_no_more_logs_in_again() {
+async fn cli_logs_in_again_when_token_expires() {
     let logins = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&logins);
     let server = answering(move |_, path| {
@@ -103,9 +104,9 @@ async fn who_is_known_no_more_logs_in_again() {
     assert_eq!(logins.load(Ordering::Relaxed), 2);
 }
 
-/// Each question who listens waits for a node that does not answer.
+/// Each listener query waits for an unresponsive node.
 #[tokio::test]
-async fn a_silent_node_is_waited_for_once() {
+async fn apply_waits_only_once_for_unresponsive_node() {
     let questions = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&questions);
     let server = answering(move |_, path| {
@@ -129,7 +130,7 @@ async fn a_silent_node_is_waited_for_once() {
 }
 
 #[tokio::test]
-async fn what_a_configuration_was_is_shown_and_put_back() {
+async fn config_history_shows_and_restores_versions() {
     let person = Person::new().await;
     let publish = async |content: &str| {
         let done = person.type_with("config publish a.json --json", &[], content).await;
@@ -146,26 +147,26 @@ async fn what_a_configuration_was_is_shown_and_put_back() {
     assert!(last.out.contains("-{\"a\": 1}") && last.out.contains("+{\"a\": 2"), "{last:?}");
 
     let done = person.types("config rollback a.json").await;
-    assert!(done.contains("a.json is again what it was before revision"), "{done}");
+    assert!(done.contains("reverted the last change to public/DEFAULT_GROUP/a.json"), "{done}");
     let same = person.types(&format!("config diff a.json --revision {first}")).await;
     assert_eq!(same, "");
-    // A file has the same name.
+    // The user probably meant a file with the same name.
     let itself = person.type_with("config diff a.json a.json", &[], "").await;
     assert_eq!(itself.code, Some(2), "nothing was compared");
-    assert!(itself.err.contains("--file a.json"), "{itself:?}");
+    assert!(itself.err.contains("to compare with a file, use --file"), "{itself:?}");
     let removed = person.types("config rm a.json").await;
     let last = removed.trim().rsplit(' ').next().unwrap();
     let at = format!("config get a.json --revision {last}");
     let gone = person.type_with(&at, &[], "").await.refused();
-    assert!(gone.contains(&format!("was not there at revision {last}")), "{gone}");
+    assert!(gone.contains(&format!("did not exist at revision {last}")), "{gone}");
     let later = person.type_with("config get a.json --revision 999999", &[], "").await.refused();
-    assert!(later.contains("999999 is still to come"), "{later}");
+    assert!(later.contains("revision 999999 does not exist"), "{later}");
     let early = person.type_with("config get a.json --revision 1", &[], "").await.refused();
-    assert!(early.contains("was not there at revision 1"), "{early}");
+    assert!(early.contains("did not exist at revision 1"), "{early}");
 }
 
 #[tokio::test]
-async fn a_folder_is_what_shall_be_there() {
+async fn apply_and_import_sync_a_directory() {
     let person = Person::new().await;
     person.saves("tree/dev/orders/db.properties", b"url=a\n");
     person.saves("tree/dev/orders/app.yaml", "name: Bücher\n".as_bytes());
@@ -184,7 +185,7 @@ async fn a_folder_is_what_shall_be_there() {
     {
         assert!(done.contains(want), "{done}");
     }
-    // All of it was one change.
+    // The apply was a single revision.
     let revision = done.trim().rsplit(' ').next().unwrap();
     person.types(&format!("config rollback --revision {revision}")).await;
     assert_eq!(person.types("config get dev/orders/other.txt").await, "x");
@@ -224,7 +225,7 @@ async fn a_folder_is_what_shall_be_there() {
 }
 
 #[tokio::test]
-async fn services_and_namespaces_are_looked_after() {
+async fn service_and_namespace_commands_change_state() {
     let person = Person::new().await;
     person.types("namespace add dev --name Development").await;
     assert!(person.types("namespace ls").await.contains("Development"));
@@ -234,7 +235,7 @@ async fn services_and_namespaces_are_looked_after() {
     assert!(wrong.contains("Allowed are letters, digits, _ and -"), "{wrong}");
     person.type_with("config publish dev/G/a", &[], "1").await.done();
     let refused = person.type_with("namespace rm dev", &[], "").await.refused();
-    assert!(refused.contains("holds configurations"), "{refused}");
+    assert!(refused.contains("it still has configurations"), "{refused}");
     person.types("namespace rm dev --force").await;
 
     for port in [8080, 8081] {
@@ -258,14 +259,14 @@ async fn services_and_namespaces_are_looked_after() {
 }
 
 #[tokio::test]
-async fn what_other_stores_have_written_is_imported() {
+async fn import_reads_consul_and_nacos_exports() {
     let person = Person::new().await;
     person.saves("consul.json", br#"[{"key":"config/orders/db.url","flags":0,"value":"YQ=="}]"#);
     let done = person.types("config import ~/consul.json --prefix config -n dev").await;
     assert!(done.contains("+ dev/orders/db.url"), "{done}");
     assert_eq!(person.types("config get dev/orders/db.url").await, "a");
 
-    // The archive that a console gives.
+    // A ZIP archive as the Nacos console exports it.
     let export = "/nacos/v1/cs/configs?exportV2=true&tenant=dev&group=&appName=&ids=";
     let archive = person.cluster.client(0).get_path(export).await.unwrap();
     person.saves("export.zip", &archive.body);

@@ -1,5 +1,4 @@
-//! `quorate config`, `service`, `namespace` and `apply`: daily work at a running node, as scripts do it, over
-//! its HTTP routes.
+//! Runs `quorate config`, `service`, `namespace` and `apply` against the HTTP API of a node.
 
 mod about;
 mod apply;
@@ -8,9 +7,13 @@ mod difference;
 mod edit;
 mod exports;
 mod folder;
+mod gray;
 mod name;
 mod namespace;
+mod namespace_check;
 mod past;
+mod publishing;
+mod rollback;
 pub(super) mod saved;
 mod service;
 pub(crate) mod transfer;
@@ -19,12 +22,17 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::Context as _;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(crate) use self::about::About;
-pub(crate) use self::config::{ConfigTask, Other, Saved, UndoTarget};
+pub(crate) use self::config::{ConfigTask, Other, Saved};
+pub(crate) use self::gray::{GrayAction, GrayRule, GrayTask};
 pub(crate) use self::namespace::NamespaceTask;
-pub(crate) use self::service::{InstanceChange, ServiceTask};
+pub(crate) use self::publishing::PublishTask;
+pub(crate) use self::rollback::{RollbackTarget, RollbackTask};
+pub(crate) use self::service::{InstanceChange, Registration, ServiceTask};
 
 pub(super) use self::apply::{has, parts};
 pub(super) use self::config::{Live, is_same, publish};
@@ -36,48 +44,62 @@ use super::{FAILED, Printout, UNKNOWN, finish_with, good};
 use crate::text::date::iso8601;
 use crate::text::pairs::encoded;
 
-/// Namespace of what is named without one.
+/// The default namespace.
 pub(super) const PUBLIC: &str = "public";
-/// Most rows that a server gives at a time of any list.
+/// The largest page size that every list route accepts.
 const PAGE: usize = 200;
 
-/// Between two tries at a node that does not answer.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Delay before a watch retries a failed request.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What to do.
+/// A parsed command.
 #[derive(Debug, Clone)]
 pub(crate) enum Work {
     Config(ConfigTask),
+    Rollback(RollbackTask),
+    Gray(GrayTask),
     Service(ServiceTask),
     Namespace(NamespaceTask),
     Transfer(transfer::TransferTask),
 }
 
 impl Work {
-    /// Whether a content comes from standard input.
+    /// Returns true if the command reads content from standard input.
     fn reads_input(&self) -> bool {
-        let Self::Config(
-            ConfigTask::Publish { saved, .. } | ConfigTask::Diff { other: Other::File(saved), .. },
-        ) = self
-        else {
-            return false;
-        };
-        saved::is_input(&saved.file)
+        if let Self::Config(ConfigTask::Publish(task)) = self {
+            return saved::is_input(&task.source.file);
+        }
+        matches!(self,
+            Self::Config(ConfigTask::Diff { other: Other::File(source), .. })
+            | Self::Gray(GrayTask { action: GrayAction::Start { source, .. }, .. })
+            if saved::is_input(&source.file))
+    }
+
+    async fn perform(self, desk: &Desk) -> Result<Printout, String> {
+        let message = |error: anyhow::Error| format!("{error:#}");
+        match self {
+            Self::Config(task) => task.perform(desk).await,
+            Self::Rollback(task) => task.perform(desk).await.map(Printout::from).map_err(message),
+            Self::Gray(task) => task.perform(desk).await.map(Printout::from).map_err(message),
+            Self::Service(task) => task.perform(desk).await,
+            Self::Namespace(task) => task.perform(desk).await.map(Printout::from),
+            Self::Transfer(task) => task.perform(desk).await,
+        }
     }
 }
 
-/// What to do, at which node.
+/// A command with its connection and output options.
 #[derive(Debug)]
 pub(crate) struct DataTask {
     pub(crate) reach: Reach,
-    /// JSON instead of tables.
+    /// Print JSON instead of tables.
     pub(crate) is_json: bool,
-    /// Of names that say none, and of lists. Absent: the public one, and all.
+    /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(crate) namespace: Option<String>,
     pub(crate) work: Work,
 }
 
-/// A node, and how its answers are to be shown.
+/// The API client and the global options of a running command.
 pub(super) struct Desk {
     pub(super) server: Remote,
     pub(super) is_json: bool,
@@ -85,8 +107,8 @@ pub(super) struct Desk {
 }
 
 impl DataTask {
-    /// Asks, prints, and makes the answer an exit code: 0 done, 1 not. Of a comparison, as `diff` has it: 0 equal,
-    /// 1 different, 2 nobody knows.
+    /// Runs the command and prints the result. Exits with 0 on success and 1 on failure, except that
+    /// `config diff` follows `diff`: 0 if equal, 1 if different, 2 on error.
     pub(crate) fn run(self) -> ExitCode {
         let is_comparison = matches!(self.work, Work::Config(ConfigTask::Diff { .. }));
         finish_with(self.perform(), if is_comparison { UNKNOWN } else { FAILED })
@@ -96,25 +118,22 @@ impl DataTask {
         let Self { reach, is_json, namespace, work } = self;
         // The first line of the content would be taken as the password.
         if reach.username.is_some() && work.reads_input() && !std::io::stdin().is_terminal() {
-            let why = "the password comes from standard input: name a file for the content";
-            return Err(why.to_owned());
+            return Err("cannot read both the password for --username and the content from \
+                        standard input: pass the content with --file"
+                .to_owned());
         }
         let desk = Desk { server: Remote::open(&reach)?, is_json, namespace };
-        match work {
-            Work::Config(task) => task.perform(&desk).await,
-            Work::Service(task) => task.perform(&desk).await,
-            Work::Namespace(task) => task.perform(&desk).await.map(Printout::from),
-            Work::Transfer(task) => task.perform(&desk).await,
-        }
+        namespace_check::scope(&desk, work.perform(&desk)).await
     }
 }
 
 impl Desk {
+    /// Parses the name of a configuration, applying `--namespace`.
     fn name(&self, text: &str) -> Result<Name, String> {
         Name::read(text, self.namespace.as_deref().unwrap_or(PUBLIC))
     }
 
-    /// The parameter that bounds a list to a namespace, if one is named.
+    /// Returns the query parameter that limits a list to `--namespace`, or "".
     fn bounds(&self) -> String {
         self.namespace.as_ref().map_or_else(String::new, |it| format!("namespace={}&", encoded(it)))
     }
@@ -123,58 +142,82 @@ impl Desk {
         good(&self.server.get(path).await?)
     }
 
+    /// Sends a GET request and deserializes the response.
+    async fn fetch<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        let body = self.get(path).await.map_err(anyhow::Error::msg)?;
+        serde_json::from_value(body).with_context(|| format!("unexpected response to GET {path}"))
+    }
+
     async fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
         good(&self.server.post(path, body).await?)
     }
 
-    /// Up to so many rows of a list that comes in pages, and whether there are more.
+    /// Returns up to `limit` rows of a paginated list, and whether it has more. `path` must end in
+    /// `?` or `&`, and `key` is the response field that holds the rows.
     pub(super) async fn rows(
         &self,
         path: &str,
         key: &str,
-        most: usize,
+        limit: usize,
+    ) -> Result<(Vec<Value>, bool), String> {
+        self.rows_in_group(path, key, limit, None).await
+    }
+
+    /// Like [`Self::rows`], but filters by group for the routes that cannot.
+    async fn rows_in_group(
+        &self,
+        path: &str,
+        key: &str,
+        limit: usize,
+        group: Option<&str>,
     ) -> Result<(Vec<Value>, bool), String> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         loop {
-            let limit = (most - rows.len()).min(PAGE);
-            let mut answer = self.get(&format!("{path}limit={limit}{after}")).await?;
-            if let Value::Array(page) = answer[key].take() {
-                rows.extend(page);
+            let size = if group.is_some() { PAGE } else { (limit - rows.len()).min(PAGE) };
+            let mut response = self.get(&format!("{path}limit={size}{after}")).await?;
+            if let Value::Array(page) = response[key].take() {
+                let is_wanted = |row: &Value| group.is_none_or(|group| row["group"] == group);
+                rows.extend(page.into_iter().filter(is_wanted));
             }
-            match answer["next"].as_str() {
-                Some(next) if rows.len() < most => after = format!("&after={}", encoded(next)),
-                next => {
-                    let is_cut = next.is_some() || rows.len() > most;
-                    if is_cut && self.is_json {
-                        complain(more(true).trim_end());
-                    }
-                    rows.truncate(most);
-                    return Ok((rows, is_cut));
-                }
+            let next = response["next"].as_str();
+            if let Some(next) = next.filter(|_| rows.len() < limit) {
+                after = format!("&after={}", encoded(next));
+                continue;
             }
+            let is_truncated = next.is_some() || rows.len() > limit;
+            if is_truncated && self.is_json {
+                complain(more(true).trim_end());
+            }
+            if rows.is_empty() {
+                namespace_check::note_query(path);
+            }
+            rows.truncate(limit);
+            return Ok((rows, is_truncated));
         }
     }
 
-    /// Shows something at once and after each event that counts, until the process is told to end or nobody
-    /// reads any more. Events say `again` where they cannot name what has changed.
+    /// Prints the result of `render` now and after each relevant event, until the process is
+    /// interrupted or stdout is closed. An event that cannot name what changed lists `kind` in its
+    /// `again` field.
     async fn watch(
         &self,
-        counts: impl Fn(&Value) -> bool,
+        is_relevant: impl Fn(&Value) -> bool,
         kind: &str,
-        mut show: impl AsyncFnMut() -> Result<String, String>,
+        mut render: impl AsyncFnMut() -> Result<String, String>,
     ) -> Result<Printout, String> {
         let mut event = self.get("/quorate/v1/events").await?;
         let mut is_due = true;
         loop {
             if is_due {
-                let text = match show().await {
+                let text = match render().await {
                     Ok(text) => text,
-                    Err(why) => {
-                        complain(&why);
-                        tokio::time::sleep(PAUSE).await;
+                    Err(error) => {
+                        complain(&error);
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                 };
+                namespace_check::warn(self).await;
                 let mut out = std::io::stdout().lock();
                 if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
                     return Ok(String::new().into());
@@ -185,35 +228,41 @@ impl Desk {
                 Ok(next) => {
                     event = next;
                     let again = event["again"].as_array();
-                    is_due =
-                        again.is_some_and(|it| it.iter().any(|it| it == kind)) || counts(&event);
+                    is_due = again.is_some_and(|it| it.iter().any(|it| it == kind))
+                        || is_relevant(&event);
                 }
-                Err(why) => {
-                    complain(&why);
+                Err(error) => {
+                    complain(&error);
                     is_due = false;
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// What a write has come to: for a script what the server says of it, for people a sentence.
-    fn told(&self, done: &Value, sentence: String) -> String {
-        if self.is_json { format!("{done:#}\n") } else { sentence }
+    /// Returns `result` as JSON with `--json`, and `sentence` otherwise.
+    fn told(&self, result: &Value, sentence: String) -> String {
+        if self.is_json { format!("{result:#}\n") } else { sentence }
     }
 
-    /// Rows for a script, or what people are shown instead.
+    /// Returns `rows` as JSON with `--json`, and as a table otherwise.
     fn shown(&self, rows: &[Value], table: impl FnOnce(&[Value]) -> String) -> String {
         if self.is_json { format!("{:#}\n", json!(rows)) } else { table(rows) }
     }
 }
 
-/// A time of an answer.
+/// Formats a timestamp in milliseconds since the Unix epoch.
 fn time(ms: &Value) -> String {
     iso8601(ms.as_u64().unwrap_or_default())
 }
 
-/// What is said of a list that was cut off.
-const fn more(there_are: bool) -> &'static str {
-    if there_are { "there are more: ask for them with --limit\n" } else { "" }
+/// Returns the note that follows a truncated list, or "".
+const fn more(is_truncated: bool) -> &'static str {
+    if is_truncated { "the list is truncated: raise --limit to see more rows\n" } else { "" }
+}
+
+/// Formats a count with its noun, such as "1 client" or "2 clients".
+fn counted(count: impl TryInto<u64>, noun: &str) -> String {
+    let count = count.try_into().unwrap_or(u64::MAX);
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

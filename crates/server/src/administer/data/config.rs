@@ -1,4 +1,4 @@
-//! `quorate config`
+//! `quorate config`: reads, lists, deletes and watches configurations.
 
 use std::path::PathBuf;
 
@@ -7,125 +7,83 @@ use serde_json::{Value, json};
 
 use super::about::{About, type_of};
 use super::difference::difference;
-use super::edit::edit;
 use super::name::Name;
-use super::{Desk, Printout, check_content, more, past, saved, time};
+use super::publishing::{self, PublishTask};
+use super::{Desk, Printout, counted, more, namespace_check, past, time};
 use crate::administer::good;
-use crate::administer::show::{complain, row, table, text};
+use crate::administer::show::{row, table, text};
 use crate::text::pairs::encoded;
 
-/// Where a content is.
+/// Content above this size may not fit in the socket buffers, so the server can interrupt its upload.
+const LARGE_CONTENT_BYTES: usize = 64 << 10;
+
+/// A file that holds the content of a configuration.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Saved {
     /// `-` is standard input.
     pub(crate) file: PathBuf,
-    /// As the web names them; what the file itself says counts before it.
+    /// A WHATWG encoding label. A byte order mark in the file takes precedence.
     pub(crate) encoding: Option<String>,
 }
 
-/// What to do with configurations, which are named as people write them.
+/// A `config` subcommand. Names have the form `[[NAMESPACE/]GROUP/]DATA-ID`.
 #[derive(Debug, Clone)]
 pub(crate) enum ConfigTask {
-    List {
-        query: String,
-        most: usize,
-    },
-    Get {
-        name: String,
-        /// As it was then.
-        revision: Option<u64>,
-    },
-    Publish {
-        name: String,
-        saved: Saved,
-        about: About,
-        waits: bool,
-        is_dry_run: bool,
-    },
-    Remove {
-        names: Vec<String>,
-    },
-    Edit {
-        name: String,
-        is_sure: bool,
-    },
-    Diff {
-        name: String,
-        other: Other,
-    },
-    History {
-        name: Option<String>,
-        is_removed: bool,
-        most: usize,
-    },
-    /// Undoes the last change of a configuration, that of a record, or all that one revision wrote.
-    RollBack {
-        undo: UndoTarget,
-        is_forced: bool,
-    },
-    Search {
-        text: String,
-        most: usize,
-    },
-    Listeners {
-        name: String,
-    },
-    Watch {
-        name: String,
-    },
+    List { query: String, limit: usize },
+    Get { name: String, revision: Option<u64> },
+    Publish(Box<PublishTask>),
+    Delete { names: Vec<String> },
+    Edit { name: String, is_confirmed: bool },
+    Diff { name: String, other: Other },
+    History { name: Option<String>, group: Option<String>, only_deleted: bool, limit: usize },
+    Search { text: String, group: Option<String>, limit: usize },
+    Listeners { name: String },
+    Watch { name: String },
 }
 
-/// What a configuration is compared with.
+/// The other side of a `config diff`.
 #[derive(Debug, Clone)]
 pub(crate) enum Other {
     Config(String),
     File(Saved),
-    /// What it was at a revision.
+    /// The content at a revision.
     Revision(u64),
-    /// What it was before it was changed last.
+    /// The content before the last change.
     Last,
 }
 
-/// What is undone.
-#[derive(Debug, Clone)]
-pub(crate) enum UndoTarget {
-    Last(String),
-    Record(u64),
-    Revision(u64),
-}
-
-/// A configuration as it is live; `Null` where there is none.
+/// The current version of a configuration, or `Null` if it does not exist.
 pub(in crate::administer) struct Live(Value);
 
 impl Live {
-    /// What a server answers that shows one.
-    pub(in crate::administer) const fn new(answer: Value) -> Self {
-        Self(answer)
+    /// Wraps the configuration details that a server returned.
+    pub(in crate::administer) const fn new(response: Value) -> Self {
+        Self(response)
     }
 
     pub(in crate::administer) fn text(&self, key: &str) -> Option<&str> {
         self.0[key].as_str()
     }
 
-    /// Of what is stored.
+    /// Returns the MD5 of the stored content.
     pub(in crate::administer) fn md5(&self) -> Option<String> {
         let computed = || Some(Md5::of(self.content()?.as_bytes()).to_string());
         self.text("md5").filter(|it| !it.is_empty()).map(str::to_owned).or_else(computed)
     }
 
-    /// Whether a plugin of the server has decrypted what it shows: with its key that is of no use.
+    /// Returns true if a Nacos plugin decrypted the content, which then no longer matches its data key.
     pub(in crate::administer) fn is_decrypted(&self) -> bool {
         let has_key = self.text("encryptedDataKey").is_some_and(|it| !it.is_empty());
         let shown = self.content().map(|content| Md5::of(content.as_bytes()).to_string());
         has_key && self.md5() != shown
     }
 
-    /// A number; 0 where none is.
+    /// Returns a numeric field, or 0 if it is missing.
     pub(in crate::administer) fn number(&self, key: &str) -> u64 {
         self.0[key].as_u64().unwrap_or_default()
     }
 
-    /// Its content, if there is one.
+    /// Returns the content, or `None` if the configuration does not exist.
     pub(in crate::administer) fn content(&self) -> Option<&str> {
         self.text("content")
     }
@@ -133,19 +91,20 @@ impl Live {
 
 impl Desk {
     pub(in crate::administer) async fn live(&self, name: &Name) -> Result<Live, String> {
-        let Name { namespace, group, name } = name;
-        let [namespace, group, name] = [namespace, group, name].map(|it| encoded(it));
-        let query = format!("namespaceId={namespace}&groupName={group}&dataId={name}");
-        let mut answer = self.get(&format!("/v3/console/cs/config?{query}")).await?;
-        Ok(Live(answer["data"].take()))
+        let query = name.v3_query("dataId");
+        let details = self.get(&format!("/v3/console/cs/config?{query}")).await?["data"].take();
+        if details.is_null() {
+            namespace_check::note(&name.namespace);
+        }
+        Ok(Live(details))
     }
 
     pub(super) async fn existing(&self, name: &Name) -> Result<Live, String> {
         let live = self.live(name).await?;
-        if live.0.is_null() { Err(format!("{name} is not there")) } else { Ok(live) }
+        if live.0.is_null() { Err(name.not_found("configuration")) } else { Ok(live) }
     }
 
-    /// Makes changes, all or none, and gives what came of it.
+    /// Commits `changes` atomically. With `waits`, also waits for listeners to receive them.
     pub(in crate::administer) async fn change(
         &self,
         changes: &[Value],
@@ -155,10 +114,13 @@ impl Desk {
         if waits {
             wanted["waitForListeners"] = json!("all");
         }
-        self.post("/quorate/v1/changes", &wanted).await
+        let result = self.post("/quorate/v1/changes", &wanted).await?;
+        let namespaces = changes.iter().filter_map(|it| it["publish"]["namespace"].as_str());
+        namespaces.for_each(namespace_check::note);
+        Ok(result)
     }
 
-    /// Why a publish would be refused, if so.
+    /// Returns the reason why the server would reject a publish, if any.
     pub(super) async fn refusal(&self, change: &Value) -> Result<Option<String>, String> {
         let publish = &change["publish"];
         let keys = [
@@ -173,35 +135,54 @@ impl Desk {
             .map(|(key, name)| format!("{name}={}", encoded(&text(&publish[*key]))))
             .collect();
         let path = "/v3/console/cs/config?dry-run=true";
-        let answer = self.server.post_form(path, form.join("&")).await?;
-        if answer.status == 403 {
-            // Who may only read sees what differs.
+        let response = self.server.post_form(path, form.join("&")).await?;
+        if response.status == 403 {
+            // A user with read permission only can still preview the diff.
             return Ok(None);
         }
-        let answer = good(&answer)?;
-        let forecast = &answer["data"];
+        let response = good(&response)?;
+        let forecast = &response["data"];
         Ok((forecast["outcome"] == "refuse").then(|| text(&forecast["reason"])))
     }
 
-    /// What keeps a content from being read as its type, and where.
+    /// Returns the first syntax error in `content`, with its position.
     pub(super) async fn mistake(
         &self,
         content_type: &str,
         content: &str,
     ) -> Result<Option<String>, String> {
         let wanted = json!({"type": content_type, "content": content});
-        let mistake = self.post("/quorate/v1/configs/check", &wanted).await?["mistake"].take();
+        // This is the first request that carries the content. A server that rejects it as too large can
+        // close the connection before the client reads the 413.
+        let too_large = format!(
+            "content of {} bytes exceeds the server's request limit (form_body_max_bytes)",
+            content.len()
+        );
+        let mistake = match self.server.post("/quorate/v1/configs/check", &wanted).await {
+            Ok(response) if response.status == 413 => return Err(too_large),
+            Ok(response) => good(&response)?["mistake"].take(),
+            Err(_) if content.len() > LARGE_CONTENT_BYTES && self.is_reachable().await => {
+                return Err(format!(
+                    "the server closed the connection, probably because {too_large}"
+                ));
+            }
+            Err(error) => return Err(error),
+        };
         let [line, column, why] = ["line", "column", "text"].map(|key| text(&mistake[key]));
         Ok((!mistake.is_null()).then(|| format!("line {line}, column {column}: {why}")))
     }
 
-    /// How many clients listen to a configuration.
+    async fn is_reachable(&self) -> bool {
+        self.server.get("/v3/console/health/liveness").await.is_ok()
+    }
+
+    /// Returns the clients that listen to a configuration.
     pub(super) async fn listeners(&self, name: &Name) -> Result<Value, String> {
         self.get(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
     }
 }
 
-/// A publish in the place of what is live, and of nothing else. What is not said of it stays.
+/// Builds a compare-and-set publish that replaces `live`. Metadata not set in `about` is kept.
 pub(in crate::administer) fn publish(
     name: &Name,
     content: &str,
@@ -210,8 +191,8 @@ pub(in crate::administer) fn publish(
 ) -> Value {
     let mut publish = json!({"namespace": name.namespace, "group": name.group,
         "dataId": name.name, "content": content});
-    for (said, key, shown) in about.said() {
-        publish[key] = json!(said.as_deref().or(live.text(shown)).unwrap_or_default());
+    for (value, key, shown) in about.said() {
+        publish[key] = json!(value.as_deref().or(live.text(shown)).unwrap_or_default());
     }
     if publish["type"] == "" {
         publish["type"] = json!(type_of(&name.name));
@@ -223,98 +204,44 @@ pub(in crate::administer) fn publish(
     json!({"publish": publish})
 }
 
-/// Whether a publish would change nothing.
+/// Returns true if a publish would change neither the content nor the metadata.
 pub(in crate::administer) fn is_same(content: &str, about: &About, live: &Live) -> bool {
-    let is_said = |(said, _, shown): &(&Option<String>, &str, &str)| {
-        said.as_deref().is_none_or(|said| said == live.text(shown).unwrap_or_default())
+    let is_unchanged = |(value, _, shown): &(&Option<String>, &str, &str)| {
+        value.as_deref().is_none_or(|value| value == live.text(shown).unwrap_or_default())
     };
-    live.content() == Some(content) && about.said().iter().all(is_said)
-}
-
-/// What a write has come to.
-fn told(desk: &Desk, verb: &str, name: &Name, done: &Value) -> String {
-    let reached = match done["listeners"].as_object() {
-        Some(reached) => format!(
-            "; {} of {} clients have it",
-            text(&reached["reached"]),
-            text(&reached["total"])
-        ),
-        None => String::new(),
-    };
-    desk.told(done, format!("{verb} {name} at revision {}{reached}\n", text(&done["revision"])))
+    live.content() == Some(content) && about.said().iter().all(is_unchanged)
 }
 
 impl ConfigTask {
     pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
         let text = match self {
-            Self::List { query, most } => list(desk, &query, most).await?,
+            Self::List { query, limit } => list(desk, &query, limit).await?,
             Self::Get { name, revision: Some(revision) } => {
-                let name = desk.name(&name)?;
-                let content = past::at(desk, &name, revision).await?;
+                let content = past::content_at(desk, &desk.name(&name)?, revision).await?;
                 desk.told(&json!({"revision": revision, "content": content}), content)
             }
             Self::Get { name, revision: None } => {
                 let live = desk.existing(&desk.name(&name)?).await?;
-                if desk.is_json {
-                    format!("{:#}\n", live.0)
-                } else {
-                    live.content().unwrap_or_default().to_owned()
-                }
+                desk.told(&live.0, live.content().unwrap_or_default().to_owned())
             }
-            Self::Publish { name, saved, about, waits, is_dry_run } => {
-                let name = desk.name(&name)?;
-                let content = saved::read(&saved.file, saved.encoding.as_deref())?;
-                check_content(&name, &content)?;
-                let live = desk.live(&name).await?;
-                let content = saved::with_line_ends(&content, live.content());
-                if is_same(&content, &about, &live) {
-                    let nothing = json!({"revision": null, "changes": 0});
-                    return Ok(desk.told(&nothing, format!("{name} is so already\n")).into());
-                }
-                let change = publish(&name, &content, &about, &live);
-                let content_type = text(&change["publish"]["type"]);
-                if let Some(mistake) = desk.mistake(&content_type, &content).await? {
-                    complain(&format!("{name}: {mistake}"));
-                }
-                if is_dry_run {
-                    let before = (&*name.to_string(), live.content().unwrap_or_default());
-                    let shown = difference(before, (&saved.file.to_string_lossy(), &content));
-                    let clients = desk.listeners(&name).await?["total"].take();
-                    let refusal = desk.refusal(&change).await?;
-                    let report =
-                        json!({"difference": shown, "clients": clients, "refusal": refusal});
-                    let (healthy, end) = match refusal {
-                        None => (true, format!("{clients} clients would be told")),
-                        Some(why) => (false, format!("would be refused: {why}")),
-                    };
-                    let text = desk.told(&report, format!("{shown}{end}\n"));
-                    return Ok(Printout { healthy, text });
-                }
-                let verb = if live.0.is_null() { "created" } else { "changed" };
-                told(desk, verb, &name, &desk.change(&[change], waits).await?)
-            }
-            Self::Remove { names } => remove(desk, &names).await?,
-            Self::Edit { name, is_sure } => {
-                let name = desk.name(&name)?;
-                let live = desk.live(&name).await?;
-                let Some(draft) = edit(desk, &name, &live, is_sure).await? else {
-                    let nothing = json!({"revision": null, "changes": 0});
-                    return Ok(desk.told(&nothing, format!("{name} is as it was\n")).into());
-                };
-                // Only another content is refused: what is said of it is taken as it is by now.
-                let now = desk.live(&name).await.map_err(|why| draft.kept(&why))?;
-                let over = if now.text("md5") == live.text("md5") { &now } else { &live };
-                let change = publish(&name, draft.content(), &About::default(), over);
-                let done = desk.change(&[change], false).await.map_err(|why| draft.kept(&why))?;
-                draft.remove();
-                told(desk, "changed", &name, &done)
+            Self::Publish(task) => return task.perform(desk).await,
+            Self::Delete { names } => delete(desk, &names).await?,
+            Self::Edit { name, is_confirmed } => {
+                publishing::edit_and_publish(desk, &desk.name(&name)?, is_confirmed).await?
             }
             Self::Diff { name, other } => return past::diff(desk, &desk.name(&name)?, other).await,
-            Self::History { name, is_removed, most } => {
-                past::history(desk, name.as_deref(), is_removed, most).await?
+            Self::History { name, group, only_deleted, limit } => {
+                let filter = match (name, group) {
+                    (Some(name), _) => format!("{}&", desk.name(&name)?.query("dataId")),
+                    (None, Some(group)) => format!("{}group={}&", desk.bounds(), encoded(&group)),
+                    (None, None) => desk.bounds(),
+                };
+                let deleted = if only_deleted { "removed=true&" } else { "" };
+                past::history(desk, &format!("{filter}{deleted}"), limit).await?
             }
-            Self::RollBack { undo, is_forced } => past::roll_back(desk, undo, is_forced).await?,
-            Self::Search { text, most } => search(desk, &text, most).await?,
+            Self::Search { text, group, limit } => {
+                search(desk, &text, group.as_deref(), limit).await?
+            }
             Self::Listeners { name } => listeners(desk, &desk.name(&name)?).await?,
             Self::Watch { name } => return watch(desk, &desk.name(&name)?).await,
         };
@@ -322,9 +249,9 @@ impl ConfigTask {
     }
 }
 
-async fn list(desk: &Desk, query: &str, most: usize) -> Result<String, String> {
+async fn list(desk: &Desk, query: &str, limit: usize) -> Result<String, String> {
     let path = format!("/quorate/v1/configs?{}{query}", desk.bounds());
-    let (rows, is_cut) = desk.rows(&path, "configs", most).await?;
+    let (rows, is_truncated) = desk.rows(&path, "configs", limit).await?;
     Ok(desk.shown(&rows, |rows| {
         let mut lines = vec![row(["NAME", "TYPE", "BYTES", "CHANGED", "BY"])];
         lines.extend(rows.iter().map(|it| {
@@ -336,7 +263,7 @@ async fn list(desk: &Desk, query: &str, most: usize) -> Result<String, String> {
                 text(&it["user"]),
             ])
         }));
-        format!("{}{}", table(&lines), more(is_cut))
+        format!("{}{}", table(&lines), more(is_truncated))
     }))
 }
 
@@ -344,53 +271,64 @@ pub(super) fn name_of(row: &Value) -> String {
     format!("{}/{}/{}", text(&row["namespace"]), text(&row["group"]), text(&row["dataId"]))
 }
 
-async fn remove(desk: &Desk, names: &[String]) -> Result<String, String> {
+async fn delete(desk: &Desk, names: &[String]) -> Result<String, String> {
+    let names = names.iter().map(|name| desk.name(name)).collect::<Result<Vec<_>, _>>()?;
     let mut changes = Vec::with_capacity(names.len());
-    for name in names {
-        let name = desk.name(name)?;
-        let live = desk.existing(&name).await?;
+    for name in &names {
+        let live = desk.existing(name).await?;
         changes.push(json!({"remove": {"namespace": name.namespace, "group": name.group,
             "dataId": name.name, "expectedMd5": live.text("md5")}}));
     }
     let done = desk.change(&changes, false).await?;
     let revision = text(&done["revision"]);
-    Ok(desk.told(&done, format!("removed {} at revision {revision}\n", names.join(", "))))
+    let names: Vec<_> = names.iter().map(Name::to_string).collect();
+    Ok(desk.told(&done, format!("deleted {} at revision {revision}\n", names.join(", "))))
 }
 
-async fn search(desk: &Desk, wanted: &str, most: usize) -> Result<String, String> {
+async fn search(
+    desk: &Desk,
+    wanted: &str,
+    group: Option<&str>,
+    limit: usize,
+) -> Result<String, String> {
     let path = format!("/quorate/v1/search?{}text={}&lines=100&", desk.bounds(), encoded(wanted));
-    let (rows, is_cut) = desk.rows(&path, "matches", most).await?;
+    let (rows, is_truncated) = desk.rows_in_group(&path, "matches", limit, group).await?;
     Ok(desk.shown(&rows, |rows| {
         let line = |it: &Value| {
             let line = it["line"].as_u64().map(|line| format!("{line}:")).unwrap_or_default();
             let found = ["before", "match", "after"].map(|key| text(&it[key])).concat();
             row([format!("{}:{line}", name_of(it)), found])
         };
-        format!("{}{}", table(&rows.iter().map(line).collect::<Vec<_>>()), more(is_cut))
+        format!("{}{}", table(&rows.iter().map(line).collect::<Vec<_>>()), more(is_truncated))
     }))
 }
 
 async fn listeners(desk: &Desk, name: &Name) -> Result<String, String> {
-    let answer = desk.listeners(name).await?;
-    if desk.is_json {
-        return Ok(format!("{answer:#}\n"));
+    let response = desk.listeners(name).await?;
+    if response["total"] == 0 {
+        namespace_check::note(&name.namespace);
     }
-    let mut lines = vec![row(["ADDRESS", "APPLICATION", "OVER", "NODE", "CURRENT"])];
-    for it in answer["clients"].as_array().into_iter().flatten() {
+    if desk.is_json {
+        return Ok(format!("{response:#}\n"));
+    }
+    let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
+    for it in response["clients"].as_array().into_iter().flatten() {
         let [address, app, protocol, node] =
             ["address", "app", "protocol", "node"].map(|key| text(&it[key]));
         let current = if it["isCurrent"] == true { "yes" } else { "no" };
         lines.push(row([address, app, protocol, node, current.to_owned()]));
     }
-    let silent = match answer["silentNodes"].as_u64() {
-        Some(count @ 1..) => format!("{count} nodes did not answer\n"),
+    let silent = match response["silentNodes"].as_u64() {
+        Some(count @ 1..) => {
+            format!("{} did not respond; the list may be incomplete\n", counted(count, "node"))
+        }
         _ => String::new(),
     };
-    let [current, total] = ["current", "total"].map(|key| text(&answer[key]));
-    Ok(format!("{}{current} of {total} clients have what is live\n{silent}", table(&lines)))
+    let [current, total] = ["current", "total"].map(|key| text(&response[key]));
+    Ok(format!("{}{current} of {total} clients have the current content\n{silent}", table(&lines)))
 }
 
-/// Shows each change until it is told to end.
+/// Prints each change until the process is interrupted.
 async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
     let mut shown: Option<Live> = None;
     desk.watch(
@@ -410,12 +348,12 @@ async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
             };
             let contents = [&before, &live].map(|it| it.content().unwrap_or_default());
             let times = [&before, &live].map(|it| {
-                if it.0.is_null() { "not there".to_owned() } else { time(&it.0["modifyTime"]) }
+                if it.0.is_null() { "(absent)".to_owned() } else { time(&it.0["modifyTime"]) }
             });
             Ok(match (contents[0] == contents[1], desk.is_json) {
                 (true, _) => String::new(),
                 (false, true) => format!("{}\n", live.0),
-                (false, false) if live.0.is_null() => format!("{name} was removed\n"),
+                (false, false) if live.0.is_null() => format!("{name} was deleted\n"),
                 (false, false) => difference((&times[0], contents[0]), (&times[1], contents[1])),
             })
         },
@@ -428,7 +366,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_said_stays() {
+    fn publish_keeps_metadata_that_is_not_set() {
         let name = Name::new("dev", "G", "a.yaml");
         let live = Live(json!({"content": "a: 1", "md5": "0f", "type": "text", "desc": "d",
             "configTags": null, "appName": "", "schema": "s"}));

@@ -1,4 +1,4 @@
-//! What differs between two texts, as everybody knows it from `diff -u`.
+//! Unified diffs, as `diff -u` prints them.
 
 use std::io::IsTerminal;
 
@@ -6,29 +6,29 @@ use similar::TextDiff;
 
 use crate::administer::show::harmless;
 
-/// Both texts by name, and the lines that differ with three around them; empty when none does.
+/// Returns the diff of two `(label, text)` pairs with three lines of context, or "" if they are equal.
 pub(super) fn difference(before: (&str, &str), after: (&str, &str)) -> String {
     let found = TextDiff::from_lines(before.1, after.1);
     let text = found.unified_diff().context_radius(3).header(before.0, after.0).to_string();
     let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());
     match std::io::stdout().is_terminal() {
         true if is_plain => harmless(&text),
-        true => coloured(&harmless(&text)),
+        true => colored(&harmless(&text)),
         false => text,
     }
 }
 
-fn coloured(text: &str) -> String {
+fn colored(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
-        let colour = match line.as_bytes() {
+        let color = match line.as_bytes() {
             [b'+', ..] => "32",
             [b'-', ..] => "31",
             [b'@', ..] => "36",
             _ => "0",
         };
         let (line, end) = line.strip_suffix('\n').map_or((line, ""), |line| (line, "\n"));
-        out.push_str(&format!("\u{1b}[{colour}m{line}\u{1b}[0m{end}"));
+        out.push_str(&format!("\u{1b}[{color}m{line}\u{1b}[0m{end}"));
     }
     out
 }
@@ -38,10 +38,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_that_differ_are_shown() {
+    fn diff_shows_changed_lines() {
         assert_eq!(difference(("a", "x\n"), ("b", "x\n")), "");
         let shown = difference(("a", "x\ny\n"), ("b", "x\nz\n"));
         assert_eq!(shown, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
-        assert!(coloured(&shown).contains("\u{1b}[31m-y\u{1b}[0m\n"));
+        assert!(colored(&shown).contains("\u{1b}[31m-y\u{1b}[0m\n"));
     }
 }

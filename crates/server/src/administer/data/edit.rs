@@ -1,4 +1,4 @@
-//! A content in the editor of whoever asks.
+//! Opens the content of a configuration in the user's editor.
 
 use std::fs::{self, DirBuilder};
 use std::io::{BufRead, IsTerminal, Write};
@@ -14,7 +14,7 @@ use super::{Desk, saved};
 use crate::access::tokens::random_id;
 use crate::administer::show::{complain, print};
 
-/// What was written there, in a folder that nobody else can read.
+/// The edited content, in a temporary directory that only the user can read.
 pub(super) struct Draft {
     folder: PathBuf,
     file: PathBuf,
@@ -26,49 +26,51 @@ impl Draft {
         &self.content
     }
 
-    /// It is not needed any more.
+    /// Deletes the temporary directory.
     pub(super) fn remove(&self) {
         if let Err(error) = fs::remove_dir_all(&self.folder) {
-            complain(&format!("{}: {error}", self.folder.display()));
+            complain(&format!("warning: cannot delete {}: {error}", self.folder.display()));
         }
     }
 
-    /// Says where it stays when it could not be published.
+    /// Appends the path of the draft to an error message, so that the edit is not lost.
     pub(super) fn kept(&self, why: &str) -> String {
-        format!("{why}; what you wrote is in {}", self.file.display())
+        format!("{why}; your edit is saved in {}", self.file.display())
     }
 
     fn open(name: &Name, before: &str) -> Result<Self, String> {
         let folder = std::env::temp_dir().join(format!("quorate-{}", random_id()?));
-        // Editors tell by a name's end what is in a file.
+        // Editors choose syntax highlighting by the file extension.
         let file = folder.join(&name.name);
         let made = DirBuilder::new().mode(0o700).create(&folder);
         made.and_then(|()| fs::write(&file, before))
-            .map_err(|error| format!("{}: {error}", file.display()))?;
+            .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
         Ok(Self { folder, file, content: before.to_owned() })
     }
 
-    /// Shows it to whoever edits, and reads what is left. Editors end the last line: what had no end there
-    /// gets none.
+    /// Runs the editor and reads the result. Drops the final newline that editors add if the original
+    /// had none.
     fn change(&mut self, before: &str) -> Result<(), String> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
         let editor =
             variable("VISUAL").or_else(|| variable("EDITOR")).unwrap_or_else(|| "vi".to_owned());
-        // It may be a name with flags, as for other tools.
+        // The variable can include flags, such as `code --wait`.
         let run = Command::new("sh")
             .args(["-c", &format!("{editor} \"$1\""), "sh"])
             .arg(&self.file)
             .status();
-        let is_done = run.map_err(|error| format!("{editor}: {error}"))?.success();
+        let is_done =
+            run.map_err(|error| format!("cannot run editor {editor:?}: {error}"))?.success();
         if !is_done {
-            let why = format!("{editor} has failed: set EDITOR");
+            let why = format!("editor {editor:?} failed: check $VISUAL and $EDITOR");
             if fs::read(&self.file).is_ok_and(|left| left == before.as_bytes()) {
                 self.remove();
                 return Err(why);
             }
             return Err(self.kept(&why));
         }
-        let mut after = saved::with_line_ends(&saved::read(&self.file, None)?, Some(before));
+        let after = saved::read_content(&self.file, None).map_err(|why| self.kept(&why))?;
+        let mut after = saved::with_line_ends(&after, Some(before));
         if !before.is_empty() && !before.ends_with('\n') && after.ends_with('\n') {
             after.pop();
         }
@@ -77,28 +79,35 @@ impl Draft {
     }
 }
 
-/// The first letter of an answer; the first of those that are allowed when there is none.
-fn ask(question: &str, allowed: &str) -> Result<char, String> {
+/// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
+/// of `allowed`, and a letter that is not in `allowed` counts as `n`.
+pub(super) fn ask(question: &str, allowed: &str) -> Result<char, String> {
     let mut out = std::io::stderr().lock();
-    // Whoever cannot see the question can still answer it.
+    // The user can still reply if stderr is closed.
     drop(write!(out, "{question} ").and_then(|()| out.flush()));
     let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).map_err(|error| error.to_string())?;
+    std::io::stdin()
+        .lock()
+        .read_line(&mut line)
+        .map_err(|error| format!("cannot read the reply: {error}"))?;
     let given = line.trim().chars().next().map(|letter| letter.to_ascii_lowercase());
-    // The end of the input is no consent.
+    // End of input must not select the default.
     let default = if line.is_empty() { Some('n') } else { allowed.chars().next() };
     Ok(given.or(default).filter(|letter| allowed.contains(*letter)).unwrap_or('n'))
 }
 
-/// Opens the editor until what is in it is wanted. `None`: nothing was changed, or it is not wanted.
+/// Opens the editor until the user accepts or rejects the result. Returns `None` if the content is
+/// unchanged or rejected.
 pub(super) async fn edit(
     desk: &Desk,
     name: &Name,
     live: &Live,
-    is_sure: bool,
+    is_confirmed: bool,
 ) -> Result<Option<Draft>, String> {
-    if !is_sure && !std::io::stdin().is_terminal() {
-        return Err("nobody can be asked here: publish a file, or say --yes".to_owned());
+    if !is_confirmed && !std::io::stdin().is_terminal() {
+        return Err(
+            "cannot ask for confirmation: standard input is not a terminal. Pass --yes".to_owned()
+        );
     }
     let before = live.content().unwrap_or_default();
     let mut draft = Draft::open(name, before)?;
@@ -112,16 +121,16 @@ pub(super) async fn edit(
         let checked = desk.mistake(content_type, &draft.content).await;
         let mistake = checked.map_err(|why| draft.kept(&why))?;
         if let Some(mistake) = &mistake {
-            complain(mistake);
+            complain(&format!("warning: invalid {content_type} in {name}: {mistake}"));
         }
-        if is_sure {
+        if is_confirmed {
             return Ok(Some(draft));
         }
-        print(&difference((&name.to_string(), before), ("what you wrote", &draft.content)));
+        print(&difference((&name.to_string(), before), ("edited", &draft.content)));
         let (question, allowed) = if mistake.is_none() {
-            ("Publish it? [Y]es, [n]o, [e]dit again:", "yne")
+            ("Publish? [Y]es, [n]o, [e]dit again:", "yne")
         } else {
-            ("Publish it all the same? [E]dit again, [y]es, [n]o:", "eyn")
+            ("Publish despite the syntax error? [E]dit again, [y]es, [n]o:", "eyn")
         };
         match ask(question, allowed).map_err(|why| draft.kept(&why))? {
             'y' => return Ok(Some(draft)),

@@ -1,15 +1,15 @@
-//! How configurations and services are named in a terminal and in folders: `NAMESPACE/GROUP/NAME`. Names of services
-//! alone can have a slash in them.
+//! Names of configurations and services: `NAMESPACE/GROUP/NAME`. Only a service name can contain a
+//! slash.
 
 use std::fmt;
 
 use crate::parameters;
 use crate::text::pairs::encoded;
 
-/// The group of those that are named without one.
+/// The default group.
 pub(super) const GROUP: &str = "DEFAULT_GROUP";
 
-/// What has a name in a group of a namespace.
+/// The full name of a configuration or a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::administer) struct Name {
     pub(in crate::administer) namespace: String,
@@ -23,24 +23,26 @@ impl Name {
         Self { namespace, group, name }
     }
 
-    /// Reads `[[NAMESPACE/]GROUP/]NAME`.
+    /// Parses `[[NAMESPACE/]GROUP/]NAME`.
     ///
     /// # Errors
-    /// It is something else.
+    /// The text has too many parts, or a blank one.
     pub(in crate::administer) fn read(text: &str, namespace: &str) -> Result<Self, String> {
         let read = match text.split('/').collect::<Vec<_>>()[..] {
             [name] => Self::new(namespace, GROUP, name),
             [group, name] => Self::new(namespace, group, name),
             [namespace, group, name] => Self::new(namespace, group, name),
-            _ => return Err(format!("{text:?}: write [[NAMESPACE/]GROUP/]NAME")),
+            _ => return Err(format!("invalid name {text:?}: expected [[NAMESPACE/]GROUP/]NAME")),
         };
         if [&read.namespace, &read.group, &read.name].iter().any(|part| part.trim().is_empty()) {
-            return Err(format!("{text:?}: one of its parts is blank"));
+            return Err(format!(
+                "invalid name {text:?}: the namespace, group and name cannot be blank"
+            ));
         }
         Ok(read)
     }
 
-    /// The same of a service, whose name may have a slash in it.
+    /// Parses the name of a service. In the three-part form, the last part can contain slashes.
     pub(super) fn read_service(text: &str, namespace: &str) -> Result<Self, String> {
         match text.splitn(3, '/').collect::<Vec<_>>()[..] {
             [namespace, group, name] if name.contains('/') => Ok(Self::new(namespace, group, name)),
@@ -48,20 +50,33 @@ impl Name {
         }
     }
 
-    /// Whether a configuration can have it.
+    /// Checks that this is a valid name for a configuration.
     ///
     /// # Errors
-    /// Says which part it cannot have, and what is allowed there.
+    /// Names the invalid part and the characters that it allows.
     pub(in crate::administer) fn check(&self) -> Result<(), String> {
         let Self { namespace, group, name } = self;
         parameters::named(namespace, name, group).map(drop).map_err(|why| format!("{self}: {why}"))
     }
 
-    /// As parameters whose last one is called so.
+    /// Returns the query parameters for a Quorate route. `name` is the parameter for the last part.
     pub(in crate::administer) fn query(&self, name: &str) -> String {
         let [namespace, group, value] =
             [&self.namespace, &self.group, &self.name].map(|it| encoded(it));
         format!("namespace={namespace}&group={group}&{name}={value}")
+    }
+
+    /// Returns the query parameters for a Nacos v3 route. `name` is the parameter for the last part.
+    pub(super) fn v3_query(&self, name: &str) -> String {
+        let [namespace, group, value] =
+            [&self.namespace, &self.group, &self.name].map(|it| encoded(it));
+        format!("namespaceId={namespace}&groupName={group}&{name}={value}")
+    }
+
+    /// Returns the error message for a missing `kind`, such as "configuration" or "service".
+    pub(super) fn not_found(&self, kind: &str) -> String {
+        let Self { namespace, group, name } = self;
+        format!("{kind} {name:?} not found in namespace {namespace:?}, group {group:?}")
     }
 }
 
@@ -71,13 +86,13 @@ impl fmt::Display for Name {
     }
 }
 
-/// Whether there can be a configuration with this content.
+/// Checks that `content` can be published.
 ///
 /// # Errors
-/// It has none.
+/// The content is blank.
 pub(in crate::administer) fn check_content(name: &Name, content: &str) -> Result<(), String> {
     if content.trim().is_empty() {
-        return Err(format!("{name} is empty, and no configuration can be"));
+        return Err(format!("{name} is empty: a configuration must have content"));
     }
     Ok(())
 }
@@ -87,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_is_what_most_mean() {
+    fn name_uses_defaults_for_omitted_parts() {
         for (text, want) in [
             ("app.yaml", "dev/DEFAULT_GROUP/app.yaml"),
             ("orders/app.yaml", "dev/orders/app.yaml"),
@@ -102,10 +117,7 @@ mod tests {
         assert_eq!((&*service.group, &*service.name), ("G", "a/b"));
         assert_eq!(Name::new("dev", "G", "app.yaml").check(), Ok(()));
         let why = Name::new("dev", "G", "a b.yaml").check().unwrap_err();
-        assert!(
-            why.starts_with("dev/G/a b.yaml: ") && why.contains("Allowed are letters"),
-            "{why}"
-        );
+        assert!(why.starts_with("dev/G/a b.yaml: ") && why.contains("letters, digits"), "{why}");
         let name = Name::new("public", "a&b", "测");
         assert_eq!(name.query("dataId"), "namespace=public&group=a%26b&dataId=%E6%B5%8B");
     }

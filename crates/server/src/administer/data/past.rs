@@ -1,96 +1,161 @@
-//! What configurations were before: listed, compared, put back. Each record of the history keeps what its write has
-//! replaced.
+//! Lists and compares earlier versions of configurations.
+//!
+//! A history entry stores the version that its change replaced. An entry for a creation stores the
+//! new version.
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 
-use super::config::{Other, Saved, UndoTarget, name_of};
+use super::config::{Other, Saved, name_of};
 use super::difference::difference;
 use super::name::Name;
 use super::{Desk, Printout, more, saved, time};
 use crate::administer::show::{row, table, text};
-use crate::text::pairs::encoded;
 
-/// The records of a configuration itself, the newest first: releases are ended, and not undone.
-async fn records(desk: &Desk, name: &Name) -> Result<Vec<Value>, String> {
-    let path = format!("/quorate/v1/history?{}&", name.query("dataId"));
-    let (mut rows, _) = desk.rows(&path, "records", usize::MAX).await?;
-    // A star in a name would stand for any letters.
-    rows.retain(|row| row["grayName"].is_null() && name_of(row) == name.to_string());
-    if rows.is_empty() { Err(format!("{name}: no history is kept of it")) } else { Ok(rows) }
+/// A row of `GET /quorate/v1/history`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct HistoryEntry {
+    pub(super) id: u64,
+    pub(super) revision: u64,
+    pub(super) operation: Operation,
+    namespace: String,
+    group: String,
+    data_id: String,
+    /// Set if the change was to a gray release.
+    pub(super) gray_name: Option<String>,
+    /// MD5 of the stored version.
+    pub(super) md5: Option<String>,
 }
 
-/// What was there before the write that a record tells of; nothing before the first one.
-async fn before(desk: &Desk, name: &Name, record: &Value) -> Result<String, String> {
-    if record["operation"] == "create" {
-        return Ok(String::new());
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Operation {
+    Create,
+    Update,
+    Remove,
+}
+
+/// The version that a history entry stores.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct StoredVersion {
+    pub(super) content: String,
+    #[serde(rename = "type")]
+    pub(super) content_type: Option<String>,
+    pub(super) app_name: Option<String>,
+    pub(super) encrypted_data_key: Option<String>,
+    /// The remaining metadata, as a JSON object in a string.
+    pub(super) ext_info: String,
+}
+
+impl HistoryEntry {
+    pub(super) fn name(&self) -> Name {
+        Name::new(&self.namespace, &self.group, &self.data_id)
     }
-    let [namespace, group, data_id] =
-        [&name.namespace, &name.group, &name.name].map(|it| encoded(it));
-    let id = text(&record["id"]);
-    let path = format!(
-        "/v3/console/cs/history?namespaceId={namespace}&groupName={group}&dataId={data_id}&nid={id}"
-    );
-    let mut shown = desk.get(&path).await?;
-    let Value::String(content) = shown["data"]["content"].take() else {
-        return Err(format!("{name}: its record {id} cannot be read"));
-    };
-    Ok(content)
+
+    pub(super) async fn stored(&self, desk: &Desk) -> Result<StoredVersion, String> {
+        let (name, id) = (self.name(), self.id);
+        let path = format!("/v3/console/cs/history?{}&nid={id}", name.v3_query("dataId"));
+        serde_json::from_value(desk.get(&path).await?["data"].take())
+            .map_err(|error| format!("cannot read history entry {id} of {name}: {error}"))
+    }
 }
 
-/// What it was at a revision.
+/// Returns the history of a configuration and its gray releases, newest first.
+pub(super) async fn all_entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryEntry>, String> {
+    let path = format!("/quorate/v1/history?{}&", name.query("dataId"));
+    let (rows, _) = desk.rows(&path, "records", usize::MAX).await?;
+    let mut entries: Vec<HistoryEntry> = serde_json::from_value(rows.into())
+        .map_err(|error| format!("cannot read the history of {name}: {error}"))?;
+    // The server treats `*` in a name as a wildcard.
+    entries.retain(|entry| entry.name() == *name);
+    Ok(entries)
+}
+
+/// Returns the history of a configuration without its gray releases, newest first.
 ///
 /// # Errors
-/// It was not there, or nobody knows any more.
-pub(super) async fn at(desk: &Desk, name: &Name, revision: u64) -> Result<String, String> {
-    let now = desk.server.get("/quorate/v1/events").await?.revision;
-    if let Some(now) = now.filter(|now| revision > *now) {
-        return Err(format!("revision {revision} is still to come: the last one is {now}"));
+/// There is no such history.
+pub(super) async fn entries(desk: &Desk, name: &Name) -> Result<Vec<HistoryEntry>, String> {
+    let mut entries = all_entries(desk, name).await?;
+    entries.retain(|entry| entry.gray_name.is_none());
+    if entries.is_empty() { Err(name.not_found("history of configuration")) } else { Ok(entries) }
+}
+
+/// Returns the entry that stores the version at `revision`, or `None` if that version is current.
+///
+/// # Errors
+/// The configuration did not exist at `revision`, or that part of its history has expired.
+pub(super) async fn entry_at(
+    desk: &Desk,
+    name: &Name,
+    revision: u64,
+) -> Result<Option<HistoryEntry>, String> {
+    let latest = desk.server.get("/quorate/v1/events").await?.revision;
+    if let Some(latest) = latest.filter(|latest| revision > *latest) {
+        return Err(format!("revision {revision} does not exist: the latest revision is {latest}"));
     }
-    let all = records(desk, name).await?;
-    let is_newer = |row: &&Value| row["revision"].as_u64().is_some_and(|at| at > revision);
-    let newer = all.iter().take_while(is_newer).count();
-    let absent = || format!("{name} was not there at revision {revision}");
-    match (newer.checked_sub(1).and_then(|at| all.get(at)), all.get(newer)) {
-        (_, Some(last)) if last["operation"] == "remove" => Err(absent()),
-        (Some(next), _) if next["operation"] == "create" => Err(absent()),
-        (Some(next), Some(_)) => before(desk, name, next).await,
-        (None, _) => Ok(desk.existing(name).await?.content().unwrap_or_default().to_owned()),
-        (Some(_), None) => {
-            let oldest = all.last().map(|row| text(&row["revision"])).unwrap_or_default();
-            Err(format!("{name}: its history begins at revision {oldest}"))
-        }
+    let all = entries(desk, name).await?;
+    let next = all.iter().rfind(|entry| entry.revision > revision);
+    let previous = all.iter().find(|entry| entry.revision <= revision);
+    let absent = || format!("{name} did not exist at revision {revision}");
+    match (next, previous) {
+        (_, Some(previous)) if previous.operation == Operation::Remove => Err(absent()),
+        (Some(next), _) if next.operation == Operation::Create => Err(absent()),
+        (Some(next), None) => Err(format!(
+            "cannot read {name} at revision {revision}: its retained history starts at revision {}",
+            next.revision
+        )),
+        (next, _) => Ok(next.cloned()),
     }
 }
 
-/// Like `diff`: not healthy when something differs.
+/// Returns the content of a configuration at `revision`.
+///
+/// # Errors
+/// As [`entry_at`].
+pub(super) async fn content_at(desk: &Desk, name: &Name, revision: u64) -> Result<String, String> {
+    match entry_at(desk, name, revision).await? {
+        Some(entry) => Ok(entry.stored(desk).await?.content),
+        None => Ok(desk.existing(name).await?.content().unwrap_or_default().to_owned()),
+    }
+}
+
+/// Runs `config diff`. The result is unhealthy (exit code 1) if there are differences.
 pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Printout, String> {
     let live = desk.live(name).await?;
     let content = live.content().unwrap_or_default();
     let title = name.to_string();
     let text = match other {
         Other::Last => {
-            let records = records(desk, name).await?;
-            let Some(last) = records.first() else { return Ok(String::new().into()) };
-            let old = before(desk, name, last).await?;
-            let before = format!("{title} before revision {}", text(&last["revision"]));
+            let entries = entries(desk, name).await?;
+            let Some(last) = entries.first() else { return Ok(String::new().into()) };
+            let old = match last.operation {
+                Operation::Create => String::new(),
+                Operation::Update | Operation::Remove => last.stored(desk).await?.content,
+            };
+            let before = format!("{title} before revision {}", last.revision);
             difference((&before, &old), (&title, content))
         }
         Other::Revision(revision) => {
-            let old = at(desk, name, revision).await?;
+            let old = content_at(desk, name, revision).await?;
             difference((&format!("{title} at revision {revision}"), &old), (&title, content))
         }
-        _ if live.content().is_none() => return Err(format!("{name} is not there")),
+        Other::Config(_) | Other::File(_) if live.content().is_none() => {
+            return Err(name.not_found("configuration"));
+        }
         Other::Config(other) => {
-            let file = format!("for a file write --file {other}");
+            let hint = "to compare with a file, use --file";
             let other = desk.name(&other)?;
             if other == *name {
-                return Err(format!("{name} is compared with itself: {file}"));
+                return Err(format!("cannot compare {name} with itself; {hint}"));
             }
-            let new = desk.existing(&other).await.map_err(|why| format!("{why}: {file}"))?;
+            let new = desk.existing(&other).await.map_err(|error| format!("{error}; {hint}"))?;
             difference((&title, content), (&other.to_string(), new.content().unwrap_or_default()))
         }
         Other::File(Saved { file, encoding }) => {
-            let new = saved::read(&file, encoding.as_deref())?;
+            let new = saved::read_content(&file, encoding.as_deref())?;
             let new = saved::with_line_ends(&new, Some(content));
             difference((&title, content), (&file.to_string_lossy(), &new))
         }
@@ -100,19 +165,10 @@ pub(super) async fn diff(desk: &Desk, name: &Name, other: Other) -> Result<Print
     Ok(Printout { healthy, text: desk.told(&report, text) })
 }
 
-pub(super) async fn history(
-    desk: &Desk,
-    name: Option<&str>,
-    is_removed: bool,
-    most: usize,
-) -> Result<String, String> {
-    let bounds = match name {
-        Some(name) => format!("{}&", desk.name(name)?.query("dataId")),
-        None => desk.bounds(),
-    };
-    let removed = if is_removed { "removed=true&" } else { "" };
-    let path = format!("/quorate/v1/history?{bounds}{removed}");
-    let (rows, is_cut) = desk.rows(&path, "records", most).await?;
+/// Runs `config history`. Each parameter in `query` ends in `&`.
+pub(super) async fn history(desk: &Desk, query: &str, limit: usize) -> Result<String, String> {
+    let path = format!("/quorate/v1/history?{query}");
+    let (rows, is_truncated) = desk.rows(&path, "records", limit).await?;
     Ok(desk.shown(&rows, |rows| {
         let mut lines = vec![row(["ID", "REVISION", "TIME", "BY", "CHANGE", "NAME"])];
         lines.extend(rows.iter().map(|it| {
@@ -121,41 +177,6 @@ pub(super) async fn history(
                 ["id", "revision", "user", "operation"].map(|key| text(&it[key]));
             row([id, revision, time(&it["time"]), user, change, name_of(it) + &gray])
         }));
-        format!("{}{}", table(&lines), more(is_cut))
+        format!("{}{}", table(&lines), more(is_truncated))
     }))
-}
-
-pub(super) async fn roll_back(
-    desk: &Desk,
-    undo: UndoTarget,
-    is_forced: bool,
-) -> Result<String, String> {
-    let (mut wanted, what) = match undo {
-        UndoTarget::Revision(revision) => {
-            (json!({"revision": revision}), format!("undid revision {revision}"))
-        }
-        UndoTarget::Record(id) if is_forced => {
-            (json!({"history": id}), format!("put back what record {id} shows"))
-        }
-        UndoTarget::Record(id) => {
-            (json!({"history": id}), format!("undid the change of record {id}"))
-        }
-        UndoTarget::Last(name) => {
-            let name = desk.name(&name)?;
-            let records = records(desk, &name).await?;
-            let last = records.first().cloned().unwrap_or_default();
-            let revision = text(&last["revision"]);
-            let what = match last["operation"].as_str() {
-                Some("create") => format!("removed {name}, which revision {revision} had created"),
-                _ => format!("{name} is again what it was before revision {revision}"),
-            };
-            // Nothing was written since.
-            (json!({"history": last["id"], "force": false}), what)
-        }
-    };
-    if wanted["force"].is_null() {
-        wanted["force"] = json!(is_forced);
-    }
-    let done = desk.post("/quorate/v1/changes/rollback", &wanted).await?;
-    Ok(desk.told(&done, format!("{what}, at revision {}\n", text(&done["revision"]))))
 }

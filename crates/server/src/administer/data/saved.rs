@@ -1,51 +1,120 @@
-//! Files as people save them → the text that they mean.
+//! Reads and decodes text files and standard input.
 
-use std::io::{IsTerminal as _, Read as _};
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 
 use encoding_rs::{Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
+use quorate_core::content::MAX_CONTENT_UNITS;
 
 use crate::administer::show::complain;
 
-/// Whether a path means standard input: `-`, or what shells and scripts write for it.
+/// The largest file that can still decode to valid content: 4 bytes per UTF-16 unit (CRLF in UTF-16,
+/// or GB 18030), plus a byte order mark. The limit on content is fixed. The server's limit on request
+/// bodies is configurable, so the CLI leaves that check to the server.
+const MAX_CONTENT_FILE_BYTES: u64 = 4 * MAX_CONTENT_UNITS as u64 + 4;
+
+/// The largest text file of any other kind, such as an export that holds many configurations.
+const MAX_FILE_BYTES: u64 = 1 << 30;
+
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error("is too large ({0} bytes)")]
+    TooLarge(u64),
+    #[error("is too large (more than {0} bytes)")]
+    StreamTooLarge(u64),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Returns true if `path` is `-` or another name for standard input.
 pub(super) fn is_input(path: &Path) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"].iter().any(|name| path == Path::new(name))
 }
 
-/// The text of a file, or of [standard input](is_input).
-///
-/// # Errors
-/// It cannot be read, or is no text; says what to do.
-pub(in crate::administer) fn read(path: &Path, encoding: Option<&str>) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let shown = if is_input(path) { "standard input".into() } else { path.to_string_lossy() };
-    let read = if is_input(path) {
-        if std::io::stdin().is_terminal() {
-            complain("reads what you type, until Ctrl-D");
-        }
-        std::io::stdin().lock().read_to_end(&mut bytes)
-    } else {
-        std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes))
-    };
-    read.map_err(|error| format!("{shown}: {error}"))?;
-    text(&bytes, encoding).map_err(|why| format!("{shown}: {why}"))
+fn label(path: &Path) -> String {
+    if is_input(path) { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-/// A byte order mark says what a text is, and is no part of it. Without one it is UTF-8 or what it is said to
-/// be: nothing is guessed.
+/// Reads a text file, or [standard input](is_input).
+///
+/// # Errors
+/// The file is unreadable, too large, or not text in the expected encoding.
+pub(in crate::administer) fn read(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+    read_text(path, encoding, MAX_FILE_BYTES, &format!("the limit is {MAX_FILE_BYTES} bytes"))
+}
+
+/// Reads the content of one configuration from a file or standard input.
+///
+/// # Errors
+/// As [`read`], with the server's limit on the size of a configuration.
+pub(super) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String, String> {
+    let limit = format!("the limit for a configuration is {MAX_CONTENT_UNITS} characters");
+    let content = read_text(path, encoding, MAX_CONTENT_FILE_BYTES, &limit)?;
+    if content.len() > MAX_CONTENT_UNITS {
+        // CRLF may still be converted to LF.
+        let length = content.encode_utf16().count() - content.matches("\r\n").count();
+        if length > MAX_CONTENT_UNITS {
+            return Err(format!("{} is too large ({length} characters): {limit}", label(path)));
+        }
+    }
+    Ok(content)
+}
+
+/// Reads and decodes up to `max_bytes`. `limit` describes the limit in the error message.
+fn read_text(
+    path: &Path,
+    encoding: Option<&str>,
+    max_bytes: u64,
+    limit: &str,
+) -> Result<String, String> {
+    let label = label(path);
+    let bytes = read_bytes(path, max_bytes).map_err(|error| match error {
+        ReadError::Io(error) => format!("cannot read {label}: {error}"),
+        ReadError::TooLarge(_) | ReadError::StreamTooLarge(_) => {
+            format!("{label} {error}: {limit}")
+        }
+    })?;
+    text(&bytes, encoding).map_err(|why| format!("{label}: {why}"))
+}
+
+fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
+    let source: Box<dyn Read> = if is_input(path) {
+        if io::stdin().is_terminal() {
+            complain("reading from standard input; press Ctrl-D to finish");
+        }
+        Box::new(io::stdin().lock())
+    } else {
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        if size > max_bytes {
+            return Err(ReadError::TooLarge(size));
+        }
+        Box::new(file)
+    };
+    // Pipes report no size, and a file can grow while it is read.
+    let mut bytes = Vec::new();
+    if source.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes {
+        return Err(ReadError::StreamTooLarge(max_bytes));
+    }
+    Ok(bytes)
+}
+
+/// Decodes `bytes` by their byte order mark, else by `encoding`, else as UTF-8. A guessed encoding is
+/// only suggested in the error.
 fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
-    let said = encoding.map(|name| {
-        // The web's names are known; people write this one with one more dash.
+    let requested = encoding.map(|name| {
+        // `latin-1` is a common spelling but not a WHATWG label.
         let name = name.trim().to_ascii_lowercase().replace("latin-", "latin");
         let known = Encoding::for_label(name.as_bytes());
         known.ok_or_else(|| {
-            format!("the encoding {name:?} is not known: try gbk, latin1 or utf-16le")
+            format!("unknown encoding {name:?}: use a name such as gbk, latin1 or utf-16le")
         })
     });
-    let said = said.transpose()?;
+    let requested = requested.transpose()?;
     let encoding = match Encoding::for_bom(bytes) {
         Some((marked, _)) => marked,
-        None => said.unwrap_or(UTF_8),
+        None => requested.unwrap_or(UTF_8),
     };
     let (text, is_wrong) = encoding.decode_with_bom_removal(bytes);
     if is_wrong || text.contains('\0') {
@@ -58,38 +127,38 @@ fn text(bytes: &[u8], encoding: Option<&str>) -> Result<String, String> {
         } else if zeros(0) {
             UTF_16BE.name()
         } else if bytes.contains(&0) {
-            return Err("this is no text".to_owned());
+            return Err("not a text file".to_owned());
         } else if encoding == GBK || GBK.decode(bytes).2 {
             "latin1"
         } else {
-            "gbk, or latin1 where its letters are European"
+            "gbk (or latin1 for Western European text)"
         };
         if guess == name {
-            return Err(format!("this is no {name}, or it is damaged"));
+            return Err(format!("not valid {name}: the file is corrupt or has another encoding"));
         }
         return Err(format!(
-            "this is no {name}: save it as UTF-8, or say what it is, such as --encoding {guess}"
+            "not valid {name}: save the file as UTF-8, or pass its encoding, for example --encoding {guess}"
         ));
     }
     Ok(text.into_owned())
 }
 
-/// The same of one of many files, of which only some may be in the encoding that is named.
+/// Reads a configuration from a directory that may mix UTF-8 files with files in `encoding`.
 pub(super) fn read_one_of_many(path: &Path, encoding: Option<&str>) -> Result<String, String> {
-    let plain = read(path, None);
+    let plain = read_content(path, None);
     let is_utf8 = plain.as_ref().is_ok_and(|text| is_surely_utf8(text));
-    if encoding.is_none() || is_utf8 { plain } else { read(path, encoding) }
+    if encoding.is_none() || is_utf8 { plain } else { read_content(path, encoding) }
 }
 
-/// Whether a text that can be read as UTF-8 can hardly be anything else. Chinese letters of two bytes may look like
-/// others that have two there: one of six does, and hardly ever four of them. Hardly any looks like one with three.
+/// Returns true if valid UTF-8 is unlikely to be in another encoding. About one in six GBK characters
+/// is also a valid two-byte UTF-8 sequence, but four such characters or a three-byte sequence are rare.
 fn is_surely_utf8(text: &str) -> bool {
     let others = text.chars().filter(|letter| !letter.is_ascii());
     others.clone().count() > 3 || others.clone().any(|letter| letter.len_utf8() > 2)
 }
 
-/// With the line ends of what is there: `\n` unless all of those are `\r\n`. Else a file that was saved on
-/// another system would change each line.
+/// Converts line endings to LF, or to CRLF if `live` uses only CRLF. Otherwise a file saved on another
+/// operating system would change every line.
 pub(super) fn with_line_ends(text: &str, live: Option<&str>) -> String {
     if live == Some(text) {
         return text.to_owned();
@@ -105,6 +174,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn content_limit_counts_characters_after_decoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |content: String| {
+            std::fs::write(file.path(), content).unwrap();
+            read_content(file.path(), None).map(drop)
+        };
+        assert_eq!(read("测".repeat(MAX_CONTENT_UNITS - 1) + "\r\n"), Ok(()));
+        let error = read("a".repeat(MAX_CONTENT_UNITS + 1)).unwrap_err();
+        assert!(error.contains("is too large (10485761 characters)"), "{error}");
+    }
+
+    #[test]
     fn standard_input_has_several_names() {
         let means = |path| is_input(Path::new(path));
         assert!(["-", "/dev/stdin", "/dev/fd/0"].into_iter().all(means));
@@ -112,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_certain_is_read() {
+    fn text_is_decoded_by_bom_or_given_encoding() {
         let utf16 = |bytes: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
             let mark = mark.then_some(0xfeff);
             mark.into_iter().chain("é: 测".encode_utf16()).flat_map(bytes).collect()
@@ -128,25 +209,25 @@ mod tests {
         assert_eq!(text(b"\xb2\xe2", Some("GBK")).as_deref(), Ok("测"));
         assert_eq!(text(b"caf\xe9", Some("latin1")).as_deref(), Ok("café"));
         assert_eq!(text(&utf16(u16::to_le_bytes, false), Some("utf-16le")).as_deref(), Ok("é: 测"));
-        for (said, want) in
+        for (requested, want) in
             [(b"os=64\xce\xbbLinux", "os=64位Linux"), (b"os=64\xc4\xa3Linux", "os=64模Linux")]
         {
-            assert_eq!(text(said, Some("gbk")).as_deref(), Ok(want), "it could be UTF-8, too");
-            assert!(!is_surely_utf8(std::str::from_utf8(said).unwrap()));
+            assert_eq!(text(requested, Some("gbk")).as_deref(), Ok(want), "it could be UTF-8, too");
+            assert!(!is_surely_utf8(std::str::from_utf8(requested).unwrap()));
         }
         assert!(["书", "цена"].iter().all(|text| is_surely_utf8(text)));
-        // What the file itself says counts before what is said of it.
+        // A byte order mark overrides --encoding.
         assert_eq!(text("\u{feff}é".as_bytes(), Some("gbk")).as_deref(), Ok("é"));
     }
 
     #[test]
-    fn what_is_not_certain_is_asked_about() {
+    fn undecodable_text_is_rejected_with_a_hint() {
         let plain: Vec<u8> = "a: 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (bytes, encoding, want) in [
             (&b"\xb2\xe2"[..], None, "--encoding gbk"),
             (&plain, None, "--encoding UTF-16LE"),
-            (b"a", Some("klingon"), "\"klingon\" is not known"),
-            (b"\x7fELF\x02\x01\x01\0\xff\xfe\xfd", None, "this is no text"),
+            (b"a", Some("klingon"), "unknown encoding \"klingon\""),
+            (b"\x7fELF\x02\x01\x01\0\xff\xfe\xfd", None, "not a text file"),
         ] {
             let why = text(bytes, encoding).unwrap_err();
             assert!(why.contains(want), "{why}");
@@ -154,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn line_ends_are_those_that_are_there() {
+    fn line_endings_follow_the_current_content() {
         for (saved, live, want) in [
             ("a\r\nb\r", None, "a\nb\n"),
             ("a\r\nb", Some("x\ny"), "a\nb"),

@@ -1,80 +1,235 @@
-//! `quorate service`
+//! `quorate service`: lists services, and registers and changes their instances.
 
+use std::collections::BTreeMap;
+
+use quorate_core::naming::DEFAULT_CLUSTER;
 use serde_json::{Value, json};
 
 use super::name::Name;
-use super::{Desk, PAGE, PUBLIC, Printout, more};
-use crate::administer::show::{row, table, text};
+use super::{Desk, PUBLIC, Printout, counted, more, namespace_check};
+use crate::administer::client::Answer;
+use crate::administer::good;
+use crate::administer::show::{complain, row, table, text};
 use crate::text::pairs::encoded;
 
-/// What to do with services, which are named as people write them.
+/// A `service` subcommand. Names have the form `[[NAMESPACE/]GROUP/]SERVICE`.
 #[derive(Debug, Clone)]
 pub(crate) enum ServiceTask {
-    List { query: String, most: usize },
-    Show { name: String },
+    List { query: String, group: Option<String>, limit: usize },
+    Get { name: String },
     Watch { name: String },
+    Create { name: String },
+    Delete { name: String },
+    Register { name: String, instance: Registration, context_path: String },
+    Deregister { name: String, addresses: Vec<String>, context_path: String },
     Change { name: String, addresses: Vec<String>, change: InstanceChange },
 }
 
-/// What operators say of instances.
+/// An override of the values that an instance registered.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum InstanceChange {
     Enabled(bool),
     Weight(f64),
 }
 
+/// An instance to register.
+#[derive(Debug, Clone)]
+pub(crate) struct Registration {
+    /// `IP:PORT`, with an IPv6 address in brackets.
+    pub(crate) address: String,
+    pub(crate) cluster: Option<String>,
+    pub(crate) weight: f64,
+    pub(crate) metadata: BTreeMap<String, String>,
+    pub(crate) is_ephemeral: bool,
+}
+
 const PATH: &str = "/quorate/v1/services";
+const NACOS_SERVICE: &str = "/v3/console/ns/service";
+/// Exists only below the context path.
+const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
 
 impl ServiceTask {
     pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
-        match self {
-            Self::List { query, most } => {
+        let text = match self {
+            Self::List { query, group, limit } => {
                 let path = format!("{PATH}?{}{query}", desk.bounds());
-                let (rows, is_cut) = desk.rows(&path, "services", most).await?;
-                let table = |rows: &[Value]| format!("{}{}", listed(rows), more(is_cut));
-                Ok(desk.shown(&rows, table).into())
+                let (rows, is_truncated) =
+                    desk.rows_in_group(&path, "services", limit, group.as_deref()).await?;
+                desk.shown(&rows, |rows| format!("{}{}", listed(rows), more(is_truncated)))
             }
-            Self::Show { name } => Ok(instances(desk, &service(desk, &name)?).await?.into()),
-            Self::Watch { name } => {
+            Self::Get { name } => instances(desk, &service(desk, &name)?).await?,
+            Self::Watch { name } => return watch(desk, &service(desk, &name)?).await,
+            Self::Create { name } => {
                 let name = service(desk, &name)?;
-                let mut shown = String::new();
-                desk.watch(
-                    |event| {
-                        let is_it = |row: &Value| {
-                            row["namespace"] == name.namespace
-                                && row["group"] == name.group
-                                && row["name"] == name.name
-                        };
-                        event["services"].as_array().into_iter().flatten().any(is_it)
-                    },
-                    "services",
-                    async || {
-                        // A service without instances is one that may still come.
-                        let text = instances(desk, &name).await;
-                        let text =
-                            text.unwrap_or_else(|why| desk.told(&json!([]), format!("{why}\n")));
-                        let is_new = shown != text;
-                        shown.clone_from(&text);
-                        Ok(if is_new { text + "\n" } else { String::new() })
-                    },
-                )
-                .await
+                let form = name.v3_query("serviceName");
+                let result = good(&desk.server.post_form(NACOS_SERVICE, form).await?)?;
+                namespace_check::note(&name.namespace);
+                desk.told(&result, format!("created service {name}\n"))
+            }
+            Self::Delete { name } => delete(desk, &service(desk, &name)?).await?,
+            Self::Register { name, instance, context_path } => {
+                register(desk, &service(desk, &name)?, &instance, &context_path).await?
+            }
+            Self::Deregister { name, addresses, context_path } => {
+                deregister(desk, &service(desk, &name)?, &addresses, &context_path).await?
             }
             Self::Change { name, addresses, change } => {
-                let name = service(desk, &name)?;
-                let mut wanted = json!({"namespace": name.namespace, "group": name.group,
-                    "service": name.name, "instances": found(desk, &name, &addresses).await?});
-                match change {
-                    InstanceChange::Enabled(is_enabled) => wanted["isEnabled"] = json!(is_enabled),
-                    InstanceChange::Weight(weight) => wanted["weight"] = json!(weight),
-                }
-                let done = desk.post(&format!("{PATH}/instances"), &wanted).await?;
-                let [count, revision] = ["instances", "revision"].map(|key| text(&done[key]));
-                let shown = format!("changed {count} instances of {name} at revision {revision}\n");
-                Ok(desk.told(&done, shown).into())
+                update(desk, &service(desk, &name)?, &addresses, change).await?
             }
-        }
+        };
+        Ok(text.into())
     }
+}
+
+async fn watch(desk: &Desk, name: &Name) -> Result<Printout, String> {
+    let mut shown = String::new();
+    desk.watch(
+        |event| {
+            let is_watched = |row: &Value| {
+                row["namespace"] == name.namespace
+                    && row["group"] == name.group
+                    && row["name"] == name.name
+            };
+            event["services"].as_array().into_iter().flatten().any(is_watched)
+        },
+        "services",
+        async || {
+            // A service that does not exist yet may be registered later.
+            let text = instances(desk, name).await;
+            let text = text.unwrap_or_else(|error| desk.told(&json!([]), format!("{error}\n")));
+            let is_new = shown != text;
+            shown.clone_from(&text);
+            Ok(if is_new { text + "\n" } else { String::new() })
+        },
+    )
+    .await
+}
+
+async fn delete(desk: &Desk, name: &Name) -> Result<String, String> {
+    let count = all(desk, name, "").await?.len();
+    if count > 0 {
+        return Err(format!(
+            "cannot delete service {name}: it has {}. Run `quorate service deregister` first",
+            counted(count, "instance")
+        ));
+    }
+    let path = format!("{NACOS_SERVICE}?{}", name.v3_query("serviceName"));
+    Ok(desk.told(&good(&desk.server.delete(&path).await?)?, format!("deleted service {name}\n")))
+}
+
+/// Splits `HOST:PORT` or `[IPV6]:PORT`.
+fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let host = ipv6.or_else(|| (!host.contains([':', '/'])).then_some(host))?;
+    Some((host, port.parse().ok()?)).filter(|_| !host.is_empty())
+}
+
+async fn register(
+    desk: &Desk,
+    name: &Name,
+    instance: &Registration,
+    context_path: &str,
+) -> Result<String, String> {
+    let Registration { address, cluster, weight, metadata, is_ephemeral } = instance;
+    let (ip, port) = split_address(address)
+        .ok_or_else(|| format!("invalid address {address:?}: expected IP:PORT or [IPV6]:PORT"))?;
+    let form = format!(
+        "{}&ip={}&port={port}&clusterName={}&weight={weight}&ephemeral={is_ephemeral}&metadata={}",
+        name.v3_query("serviceName"),
+        encoded(ip),
+        encoded(cluster.as_deref().unwrap_or(DEFAULT_CLUSTER)),
+        encoded(&json!(metadata).to_string())
+    );
+    let response = desk.server.post_form(&format!("{context_path}{NACOS_INSTANCE}"), form).await?;
+    let result = instance_result(&response)
+        .map_err(|error| format!("cannot register {address} in service {name}: {error}"))?;
+    namespace_check::note(&name.namespace);
+    let kind = if *is_ephemeral {
+        complain(
+            "warning: the CLI sends no heartbeats. Unless another program does, the instance \
+             becomes unhealthy and expires (by default after 15 and 30 seconds)",
+        );
+        "ephemeral"
+    } else {
+        "persistent"
+    };
+    Ok(desk.told(&result, format!("registered {kind} instance {address} in service {name}\n")))
+}
+
+/// Returns the body of a response from [`NACOS_INSTANCE`].
+fn instance_result(response: &Answer) -> Result<Value, String> {
+    if response.status == 404 {
+        return Err("route not found. Set --context-path to the server's context_path".to_owned());
+    }
+    good(response)
+}
+
+async fn deregister(
+    desk: &Desk,
+    name: &Name,
+    addresses: &[String],
+    context_path: &str,
+) -> Result<String, String> {
+    let instances = find(desk, name, addresses).await?;
+    for (done, instance) in instances.iter().enumerate() {
+        let [ip, port, cluster, ephemeral] =
+            ["ip", "port", "cluster", "isEphemeral"].map(|key| encoded(&text(&instance[key])));
+        let path = format!(
+            "{context_path}{NACOS_INSTANCE}?{}&ip={ip}&port={port}&clusterName={cluster}&ephemeral={ephemeral}",
+            name.v3_query("serviceName")
+        );
+        let response = desk.server.delete(&path).await;
+        response.and_then(|response| instance_result(&response)).map_err(|error| {
+            let (address, total) = (address(instance), instances.len());
+            format!(
+                "cannot deregister {address} from service {name} ({done} of {total} done): {error}"
+            )
+        })?;
+    }
+    if instances.iter().any(|instance| instance["isEphemeral"] == true) {
+        complain(
+            "warning: a running client can keep its ephemeral instance or register it again. To \
+             stop traffic to it, use `quorate service disable`",
+        );
+    }
+    let count = instances.len();
+    let sentence = format!("deregistered {} from service {name}\n", counted(count, "instance"));
+    Ok(desk.told(&json!({"instances": count}), sentence))
+}
+
+async fn update(
+    desk: &Desk,
+    name: &Name,
+    addresses: &[String],
+    change: InstanceChange,
+) -> Result<String, String> {
+    let targets = find(desk, name, addresses).await?;
+    let identity =
+        |it: &Value| json!({"ip": it["ip"], "port": it["port"], "cluster": it["cluster"]});
+    let mut request = json!({"namespace": name.namespace, "group": name.group,
+        "service": name.name, "instances": targets.iter().map(identity).collect::<Value>()});
+    let (field, value, verb) = match change {
+        InstanceChange::Enabled(true) => ("isEnabled", json!(true), "enabled"),
+        InstanceChange::Enabled(false) => ("isEnabled", json!(false), "disabled"),
+        InstanceChange::Weight(weight) => ("weight", json!(weight), "set the weight of"),
+    };
+    request[field] = value;
+    let result = desk.post(&format!("{PATH}/instances"), &request).await?;
+    namespace_check::note(&name.namespace);
+    // The change is committed, so a failed check must not fail the command.
+    if matches!(change, InstanceChange::Enabled(false))
+        && let Ok(instances) = all(desk, name, "").await
+        && instances.iter().all(|instance| instance["isEnabled"] == false)
+    {
+        complain(&format!(
+            "warning: service {name} has no enabled instances left, so clients cannot reach it. \
+             To undo this, run `quorate service enable`"
+        ));
+    }
+    let count = counted(result["instances"].as_u64().unwrap_or_default(), "instance");
+    let revision = text(&result["revision"]);
+    Ok(desk.told(&result, format!("{verb} {count} of {name} at revision {revision}\n")))
 }
 
 fn listed(rows: &[Value]) -> String {
@@ -88,9 +243,19 @@ fn listed(rows: &[Value]) -> String {
     table(&lines)
 }
 
-async fn all(desk: &Desk, name: &Name) -> Result<Vec<Value>, String> {
-    let path = format!("{PATH}/instances?{}&", name.query("service"));
-    Ok(desk.rows(&path, "instances", usize::MAX).await?.0)
+/// Returns the instances of a service whose address starts with `prefix`.
+async fn all(desk: &Desk, name: &Name, prefix: &str) -> Result<Vec<Value>, String> {
+    let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
+    let error = match desk.rows(&path, "instances", usize::MAX).await {
+        Ok((rows, _)) => return Ok(rows),
+        Err(error) => error,
+    };
+    // `rows` returns only a message, so the status takes a second request.
+    if desk.server.get(&format!("{path}limit=1")).await.is_ok_and(|it| it.status == 404) {
+        namespace_check::note(&name.namespace);
+        return Err(name.not_found("service"));
+    }
+    Err(error)
 }
 
 fn service(desk: &Desk, text: &str) -> Result<Name, String> {
@@ -108,7 +273,7 @@ fn address(instance: &Value) -> String {
 }
 
 async fn instances(desk: &Desk, name: &Name) -> Result<String, String> {
-    let rows = all(desk, name).await?;
+    let rows = all(desk, name, "").await?;
     Ok(desk.shown(&rows, |rows| {
         let mut lines =
             vec![row(["ADDRESS", "CLUSTER", "HEALTHY", "ENABLED", "WEIGHT", "METADATA"])];
@@ -131,24 +296,24 @@ async fn instances(desk: &Desk, name: &Name) -> Result<String, String> {
     }))
 }
 
-/// The instances at these addresses.
-async fn found(desk: &Desk, name: &Name, addresses: &[String]) -> Result<Vec<Value>, String> {
+/// Returns the instances at `addresses`, in every cluster.
+///
+/// # Errors
+/// The service has no instance at one of the addresses.
+async fn find(desk: &Desk, name: &Name, addresses: &[String]) -> Result<Vec<Value>, String> {
     let mut found = Vec::new();
     for wanted in addresses {
-        // Asked for one by one: what comes and goes meanwhile moves the rows of a list.
-        // Lists have addresses of IPv6 without brackets.
-        let begun = wanted.trim_start_matches('[').split(']').next().unwrap_or_default();
-        let query = format!("{}&address={}&", name.query("service"), encoded(begun));
-        let (rows, _) = desk.rows(&format!("{PATH}/instances?{query}"), "instances", PAGE).await?;
-        let mut here = rows.iter().filter(|it| address(it) == *wanted).peekable();
-        if here.peek().is_none() {
+        // Query each address separately, because concurrent registrations shift the pages of a list.
+        // The server lists IPv6 addresses without brackets.
+        let prefix = wanted.trim_start_matches('[').split(']').next().unwrap_or_default();
+        let mut instances = all(desk, name, prefix).await?;
+        instances.retain(|instance| address(instance) == *wanted);
+        if instances.is_empty() {
             return Err(format!(
-                "{name} has no instance at {wanted}: write IP:PORT as show has it"
+                "service {name} has no instance at {wanted}: use an IP:PORT from `quorate service get`"
             ));
         }
-        found.extend(
-            here.map(|it| json!({"ip": it["ip"], "port": it["port"], "cluster": it["cluster"]})),
-        );
+        found.extend(instances);
     }
     Ok(found)
 }

@@ -1,0 +1,164 @@
+//! Works out what a rollback would change, from the history and the current configurations.
+
+use anyhow::{Error, Result, ensure};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::{RollbackTarget, RollbackTask};
+use crate::administer::data::name::Name;
+use crate::administer::data::past::{self, HistoryEntry, Operation};
+use crate::administer::data::{Desk, PAGE};
+use crate::text::pairs::encoded;
+
+/// The changes of a rollback. Two plans are equal only if no affected configuration changed between
+/// them.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Plan {
+    /// The target in words, such as "revision 13".
+    pub(super) subject: String,
+    pub(super) steps: Vec<Step>,
+    /// Configurations that the target changed outside the selected namespace or group.
+    pub(super) skipped: Vec<Name>,
+    /// False if the server did not return all history entries of the target.
+    pub(super) is_complete: bool,
+}
+
+/// The rollback of one configuration.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) entry: HistoryEntry,
+    pub(super) action: Action,
+    pub(super) current: Option<CurrentVersion>,
+    /// True if the configuration changed after the change that is being reverted.
+    pub(super) is_conflict: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Restore,
+    Recreate,
+    Delete,
+}
+
+impl Action {
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Restore => "restore",
+            Self::Recreate => "recreate",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+/// A row of `GET /quorate/v1/configs`.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub(super) struct CurrentVersion {
+    pub(super) md5: String,
+    revision: u64,
+}
+
+#[derive(Deserialize)]
+struct ConfigPage {
+    configs: Vec<CurrentVersion>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct HistoryPage {
+    records: Vec<HistoryEntry>,
+    next: Option<String>,
+    /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
+    revision_changes: Option<usize>,
+}
+
+impl Plan {
+    pub(super) async fn build(desk: &Desk, task: &RollbackTask) -> Result<Self> {
+        // The change may have just been made through another node. This read makes the node catch up.
+        desk.fetch::<IgnoredAny>("/quorate/v1/me?consistency=linearizable").await?;
+        let (subject, entries, is_complete) = match &task.target {
+            RollbackTarget::LastChange(name) => {
+                let name = desk.name(name).map_err(Error::msg)?;
+                let mut entries = past::entries(desk, &name).await.map_err(Error::msg)?;
+                entries.truncate(1);
+                (format!("the last change to {name}"), entries, true)
+            }
+            RollbackTarget::Version { name, revision } => {
+                let name = desk.name(name).map_err(Error::msg)?;
+                let entry = past::entry_at(desk, &name, *revision).await.map_err(Error::msg)?;
+                (format!("{name} as of revision {revision}"), Vec::from_iter(entry), true)
+            }
+            RollbackTarget::Entry(id) => {
+                let path = format!("/quorate/v1/history?limit=1&after={}", id.saturating_add(1));
+                let mut entries = desk.fetch::<HistoryPage>(&path).await?.records;
+                entries.retain(|entry| entry.id == *id);
+                let is_complete = !entries.is_empty();
+                (format!("history entry {id}"), entries, is_complete)
+            }
+            RollbackTarget::Revision(revision) => {
+                let (entries, total) = entries_of(desk, *revision).await?;
+                let is_complete = entries.len() >= total.max(1);
+                (format!("revision {revision}"), entries, is_complete)
+            }
+        };
+        let mut plan = Self { subject, steps: Vec::new(), skipped: Vec::new(), is_complete };
+        for entry in entries {
+            plan.add(desk, task, entry).await?;
+        }
+        Ok(plan)
+    }
+
+    async fn add(&mut self, desk: &Desk, task: &RollbackTask, entry: HistoryEntry) -> Result<()> {
+        let name = entry.name();
+        ensure!(
+            entry.gray_name.is_none(),
+            "{} changed a gray release of {name}, which cannot be rolled back. Use `quorate config \
+             gray start` or `stop`",
+            self.subject
+        );
+        // As in every command, a NAME with its own namespace or group overrides -n and -g.
+        let is_scoped =
+            matches!(task.target, RollbackTarget::Entry(_) | RollbackTarget::Revision(_));
+        let is_selected = desk.namespace.as_ref().is_none_or(|it| *it == name.namespace)
+            && task.group.as_ref().is_none_or(|it| *it == name.group);
+        if is_scoped && !is_selected {
+            self.skipped.push(name);
+            return Ok(());
+        }
+        let path = format!("/quorate/v1/configs?{}", name.query("dataId"));
+        let current = desk.fetch::<ConfigPage>(&path).await?.configs.pop();
+        let is_version = matches!(task.target, RollbackTarget::Version { .. });
+        if is_version && current.as_ref().is_some_and(|it| entry.md5.as_ref() == Some(&it.md5)) {
+            return Ok(());
+        }
+        let written_by = current.as_ref().map(|current| current.revision);
+        let expected = (entry.operation != Operation::Remove).then_some(entry.revision);
+        let action = match current {
+            _ if entry.operation == Operation::Create && !task.restores() => Action::Delete,
+            Some(_) => Action::Restore,
+            None => Action::Recreate,
+        };
+        let is_conflict = !is_version && written_by != expected;
+        self.steps.push(Step { entry, action, current, is_conflict });
+        Ok(())
+    }
+}
+
+/// Returns the readable history entries of a revision, oldest first, and the number of changes that
+/// the revision made (0 if unknown).
+async fn entries_of(desk: &Desk, revision: u64) -> Result<(Vec<HistoryEntry>, usize)> {
+    let (mut entries, mut total, mut after) = (Vec::new(), 0, String::new());
+    loop {
+        let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE}{after}");
+        let page: HistoryPage = desk.fetch(&path).await?;
+        total = total.max(page.revision_changes.unwrap_or_default());
+        // Servers before 0.3.0 ignore the filter and return every entry, newest first.
+        let is_past = page.records.last().is_some_and(|entry| entry.revision < revision);
+        entries.extend(page.records.into_iter().filter(|entry| entry.revision == revision));
+        match page.next {
+            Some(next) if !is_past => after = format!("&after={}", encoded(&next)),
+            Some(_) | None => break,
+        }
+    }
+    entries.reverse();
+    Ok((entries, total))
+}

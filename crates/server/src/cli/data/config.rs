@@ -1,0 +1,287 @@
+//! Arguments of `quorate config`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+
+use super::{
+    default_group, given, gray, group, limit, name_argument, noun, query, row_limit, sub, text,
+    with_group,
+};
+use crate::administer::data::{
+    About, ConfigTask, Other, PublishTask, RollbackTarget, RollbackTask, Saved,
+};
+use crate::cli::arguments::{option, switch};
+use crate::cli::transfer;
+use crate::text::pairs::encoded;
+
+pub(super) fn command() -> Command {
+    let list = sub("list", "List configurations").visible_alias("ls").args([
+        Arg::new("text").value_name("TEXT").help("Text that the data ID or group must contain"),
+        option("type", "type", "TYPES", "Content types to list, separated by commas"),
+        option("sort", "sort", "BY", "Sort order: name, time or user [default: name]"),
+        limit(),
+    ]);
+    let get = sub("get", "Print the content of a configuration")
+        .visible_alias("show")
+        .alias("cat")
+        .arg(config_name())
+        .arg(revision("Print the content as it was at this revision"));
+    let publish = sub("publish", "Create or replace a configuration from a file or standard input")
+        .visible_aliases(["put", "set"]);
+    let create =
+        sub("create", "Create a configuration; fail if it already exists").visible_alias("add");
+    let delete = sub("delete", "Delete one or more configurations atomically")
+        .visible_aliases(["rm", "remove"])
+        .alias("del")
+        .arg(config_name().num_args(1..));
+    let edit = sub("edit", "Edit a configuration in $VISUAL or $EDITOR and publish it")
+        .arg(config_name())
+        .arg(switch("yes", "yes", "Publish without asking for confirmation").short('y'));
+    let history = sub("history", "List the change history, newest first")
+        .arg(config_name().required(false))
+        .arg(switch("removed", "removed", "List only deleted configurations").alias("deleted"))
+        .arg(limit());
+    let search = sub("search", "Search the content and data IDs of configurations")
+        .arg(
+            Arg::new("text")
+                .value_name("TEXT")
+                .required(true)
+                .help("Text to find (case-insensitive)"),
+        )
+        .arg(limit());
+    noun("config", "Manage configurations")
+        .aliases(["configs", "configuration", "configurations"])
+        .arg(default_group())
+        .subcommands([
+            list,
+            get,
+            with_publish_arguments(publish),
+            with_publish_arguments(create),
+            delete,
+            edit,
+            diff(),
+            history,
+            rollback(),
+            gray::command(),
+            search,
+            sub("listeners", "List the clients that listen to a configuration").arg(config_name()),
+            sub("watch", "Print each change to a configuration until interrupted")
+                .arg(config_name()),
+            transfer::import(),
+            transfer::export(),
+        ])
+}
+
+pub(super) fn config_name() -> Arg {
+    Arg::new("name")
+        .value_name("NAME")
+        .required(true)
+        .help("Configuration, as [[NAMESPACE/]GROUP/]DATA-ID")
+}
+
+fn revision(help: &'static str) -> Arg {
+    option("revision", "revision", "N", help).value_parser(value_parser!(u64))
+}
+
+fn encoding() -> Arg {
+    option(
+        "encoding",
+        "encoding",
+        "NAME",
+        "Encoding of a file without a byte order mark, such as gbk or latin1 [default: utf-8]",
+    )
+}
+
+fn file_flag(help: &'static str) -> Arg {
+    option("file", "file", "FILE", help).short('f').value_parser(value_parser!(PathBuf))
+}
+
+/// Returns the arguments that select the content to publish. [`source`] reads them.
+pub(super) fn source_arguments() -> [Arg; 3] {
+    [
+        Arg::new("path")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .help("File with the content [default: standard input]"),
+        file_flag("Same as the FILE argument; - is standard input").conflicts_with("path"),
+        encoding(),
+    ]
+}
+
+fn with_publish_arguments(command: Command) -> Command {
+    let name = config_name()
+        .required(false)
+        .required_unless_present("file")
+        .help("Configuration, as [[NAMESPACE/]GROUP/]DATA-ID [default with -f: the file name]");
+    command.arg(name).args(source_arguments()).args([
+        option(
+            "type",
+            "type",
+            "TYPE",
+            "Content type: text, properties, yaml, json, xml, toml or html [default: the current \
+             type, or the extension of the data ID]",
+        ),
+        option("description", "description", "TEXT", "Description of the configuration"),
+        option("tags", "tags", "TAGS", "Tags, separated by commas"),
+        option("app", "app", "NAME", "Application that owns the configuration"),
+        switch("wait", "wait", "Wait up to 5 seconds for listeners to receive the content"),
+        switch("dry_run", "dry-run", "Show the diff without publishing"),
+    ])
+}
+
+fn diff() -> Command {
+    sub("diff", "Show the last change, or compare with a file, revision or other configuration")
+        .after_help("Exit code: 0 if there are no differences, 1 if there are, 2 on error.")
+        .arg(config_name())
+        .arg(Arg::new("other").value_name("OTHER").help("Configuration to compare with"))
+        .arg(file_flag("Compare with this file; - is standard input"))
+        .arg(revision("Compare with the content at this revision"))
+        .group(ArgGroup::new("with").args(["other", "file", "revision"]))
+        .arg(encoding())
+}
+
+fn rollback() -> Command {
+    let number = |arg: Arg| arg.value_parser(value_parser!(u64));
+    let to_revision = option(
+        "to_revision",
+        "to-revision",
+        "N",
+        "Restore the version of NAME that `config get --revision N` prints",
+    );
+    sub("rollback", "Revert a change, or restore an earlier version of a configuration")
+        .aliases(["revert", "undo"])
+        .override_usage(
+            "quorate config rollback [OPTIONS] NAME                  (revert the last change)\n       \
+             quorate config rollback [OPTIONS] NAME --to-revision N  (restore the version at N)\n       \
+             quorate config rollback [OPTIONS] --revision N          (revert the changes made by N)\n       \
+             quorate config rollback [OPTIONS] --id ID               (revert one history entry)",
+        )
+        .after_help(
+            "Lists the affected configurations, and asks for confirmation if standard input is a \
+             terminal. With --revision or --id, only configurations in the selected namespace (-n) \
+             and group (-g) are changed.",
+        )
+        .args([
+            config_name().required(false),
+            number(to_revision).requires("name").conflicts_with_all(["id", "revision"]),
+            revision("Revert the changes made by revision N, deleting the configurations it created"),
+            number(option("id", "id", "ID", "Revert the history entry with this ID")),
+            switch(
+                "force",
+                "force",
+                "Overwrite later changes. With --id, restore the content stored in the entry",
+            ),
+            switch("dry_run", "dry-run", "List the changes without making them"),
+            switch("yes", "yes", "Do not ask for confirmation").short('y'),
+        ])
+        .group(ArgGroup::new("target").args(["name", "id", "revision"]).required(true))
+}
+
+/// Returns the content source selected by [`source_arguments`].
+pub(super) fn source(flags: &ArgMatches) -> Saved {
+    let file = flags.get_one::<PathBuf>("file").or_else(|| flags.get_one("path"));
+    Saved { file: file.cloned().unwrap_or_else(|| "-".into()), encoding: given(flags, "encoding") }
+}
+
+/// Maps a file extension that is used as a content type, such as `yml`, to the type's name.
+fn content_type(name: &str) -> String {
+    let name = name.trim().to_ascii_lowercase();
+    match name.as_str() {
+        "yml" => "yaml".to_owned(),
+        "txt" => "text".to_owned(),
+        "htm" => "html".to_owned(),
+        _ => name,
+    }
+}
+
+/// Returns the data ID that a file implies. Standard input and process substitutions imply none.
+fn implied_data_id(file: &Path) -> Option<String> {
+    let is_stream = file == Path::new("-")
+        || ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|it| file.starts_with(it));
+    file.file_name().filter(|_| !is_stream).map(|name| name.to_string_lossy().into_owned())
+}
+
+fn publish_task(verb: &str, flags: &ArgMatches) -> PublishTask {
+    let source = source(flags);
+    let name = given(flags, "name").or_else(|| implied_data_id(&source.file));
+    PublishTask {
+        name: name.map(|name| with_group(flags, &name)),
+        source,
+        about: About {
+            content_type: given(flags, "type").as_deref().map(content_type),
+            description: given(flags, "description"),
+            tags: given(flags, "tags"),
+            app: given(flags, "app"),
+            ..About::default()
+        },
+        must_be_new: verb == "create",
+        waits: flags.get_flag("wait"),
+        is_dry_run: flags.get_flag("dry_run"),
+    }
+}
+
+pub(super) fn rollback_task(flags: &ArgMatches) -> RollbackTask {
+    let number = |key| flags.get_one::<u64>(key).copied();
+    let name = name_argument(flags, "name").unwrap_or_default();
+    let target = match (number("id"), number("revision"), number("to_revision")) {
+        (Some(id), ..) => RollbackTarget::Entry(id),
+        (_, Some(revision), _) => RollbackTarget::Revision(revision),
+        (.., Some(revision)) => RollbackTarget::Version { name, revision },
+        (None, None, None) => RollbackTarget::LastChange(name),
+    };
+    RollbackTask {
+        target,
+        group: group(flags),
+        is_forced: flags.get_flag("force"),
+        is_dry_run: flags.get_flag("dry_run"),
+        is_confirmed: flags.get_flag("yes"),
+    }
+}
+
+pub(super) fn task(verb: &str, flags: &ArgMatches) -> ConfigTask {
+    let name = || name_argument(flags, "name").unwrap_or_default();
+    let revision = || flags.get_one::<u64>("revision").copied();
+    match verb {
+        "get" => ConfigTask::Get { name: name(), revision: revision() },
+        "publish" | "create" => ConfigTask::Publish(Box::new(publish_task(verb, flags))),
+        "delete" => {
+            let names = flags.get_many::<String>("name").into_iter().flatten();
+            ConfigTask::Delete { names: names.map(|name| with_group(flags, name)).collect() }
+        }
+        "edit" => ConfigTask::Edit { name: name(), is_confirmed: flags.get_flag("yes") },
+        "diff" => {
+            let file = flags.get_one::<PathBuf>("file").cloned();
+            let other = match (name_argument(flags, "other"), file, revision()) {
+                (Some(name), ..) => Other::Config(name),
+                (_, Some(file), _) => {
+                    Other::File(Saved { file, encoding: given(flags, "encoding") })
+                }
+                (.., Some(revision)) => Other::Revision(revision),
+                (None, None, None) => Other::Last,
+            };
+            ConfigTask::Diff { name: name(), other }
+        }
+        "history" => ConfigTask::History {
+            name: name_argument(flags, "name"),
+            group: group(flags),
+            only_deleted: flags.get_flag("removed"),
+            limit: row_limit(flags),
+        },
+        "search" => ConfigTask::Search {
+            text: text(flags, "text"),
+            group: group(flags),
+            limit: row_limit(flags),
+        },
+        "listeners" => ConfigTask::Listeners { name: name() },
+        "watch" => ConfigTask::Watch { name: name() },
+        _ => {
+            let mut query = query(flags, &[("text", "name"), ("group", "group"), ("sort", "sort")]);
+            if let Some(types) = given(flags, "type") {
+                let types: Vec<_> = types.split(',').map(content_type).collect();
+                query.push_str(&format!("type={}&", encoded(&types.join(","))));
+            }
+            ConfigTask::List { query, limit: row_limit(flags) }
+        }
+    }
+}

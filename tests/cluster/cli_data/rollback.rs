@@ -1,0 +1,178 @@
+//! `quorate config rollback`
+
+use serde_json::json;
+
+use super::Cli;
+use crate::harness::Cluster;
+use crate::rights::{Guarded, run};
+
+/// Writes `content` to each `NAMESPACE/GROUP/DATA-ID` in one revision, and returns that revision.
+async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
+    for name in names {
+        cli.save(&format!("{content}/{name}"), content);
+    }
+    cli.json(&format!("apply -f ~/{content}")).await["revisions"][0].as_u64().unwrap()
+}
+
+#[tokio::test]
+async fn rollback_changes_nothing_outside_namespace_and_group() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let revision = apply(&cli, &["qa/G/a", "qa/G/b"], "new").await;
+    let id = cli.json("config history qa/G/a").await[0]["id"].take();
+    let line = format!("config rollback --revision {revision}");
+    cli.fails(&format!("{line} -n prod"), r#"changed nothing in namespace "prod""#).await;
+    cli.fails(&format!("{line} -n qa -g H"), r#"namespace "qa", group "H""#).await;
+    cli.fails(&format!("config rollback --id {id} -n prod --force"), "such as qa/G/a").await;
+    let plan = cli.ok(&format!("{line} --dry-run")).await;
+    assert_eq!(plan, "delete  qa/G/a\ndelete  qa/G/b\ndry run: 2 configurations would change\n");
+    assert_eq!(cli.json("config list -n qa").await.as_array().unwrap().len(), 2);
+
+    let result = cli.json(&format!("{line} -n qa")).await;
+    assert!(result["changes"] == 2 && result["revision"].as_u64() > Some(revision), "{result}");
+    assert_eq!(result["plan"][1]["name"], "qa/G/b");
+    assert_eq!(cli.json("config list").await, json!([]));
+    cli.fails("config rollback --revision 9999", "not in the history").await;
+    cli.fails("config rollback --id 9999 --dry-run", "not in the history").await;
+}
+
+#[tokio::test]
+async fn rollback_reverts_selected_part_of_revision_with_metadata() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    for name in ["prod/G/updated", "prod/G/deleted"] {
+        cli.publish(&format!("{name} --type yaml --tags x,y --description d --app shop"), "old")
+            .await;
+    }
+    let publish = |namespace, data_id| {
+        json!({"publish": {"namespace": namespace, "group": "G", "dataId": data_id,
+            "content": "new", "type": "text", "tags": "z", "app": "other"}})
+    };
+    let remove = json!({"remove": {"namespace": "prod", "group": "G", "dataId": "deleted"}});
+    let changes = json!({"changes":
+        [publish("prod", "updated"), publish("prod", "created"), remove, publish("qa", "other")]});
+    let response = cluster.client(0).post_json("/quorate/v1/changes", &changes.to_string()).await;
+    let revision = response.unwrap().revision();
+
+    let out = cli.ok(&format!("config rollback --revision {revision} -n prod")).await;
+    for line in ["restore   prod/G/updated", "recreate  prod/G/deleted", "skipping 1 configuration"]
+    {
+        assert!(out.contains(line), "{out}");
+    }
+    for name in ["prod/G/updated", "prod/G/deleted"] {
+        let config = cli.json(&format!("config get {name}")).await;
+        let fields = ["content", "type", "configTags", "desc", "appName"];
+        assert_eq!(
+            fields.map(|key| config[key].as_str().unwrap()),
+            ["old", "yaml", "x,y", "d", "shop"]
+        );
+    }
+    cli.fails("config get prod/G/created", "not found").await;
+    assert_eq!(cli.ok("config get qa/G/other").await, "new");
+}
+
+#[tokio::test]
+async fn rollback_overwrites_later_change_only_with_force() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    apply(&cli, &["qa/G/a", "prod/G/a"], "first").await;
+    let revision = apply(&cli, &["qa/G/a", "prod/G/a"], "second").await;
+    cli.publish("qa/G/a", "third").await;
+    for flags in ["--yes", "--dry-run", "-n qa"] {
+        let line = format!("config rollback --revision {revision} {flags}");
+        cli.fails(&line, "qa/G/a changed afterward. Use --force").await;
+    }
+    let out = cli.ok(&format!("config rollback --revision {revision} --force")).await;
+    assert_eq!(out.matches("overwrites a later change").count(), 1, "{out}");
+    assert_eq!(cli.ok("config get qa/G/a").await, "first");
+}
+
+#[tokio::test]
+async fn to_revision_restores_what_get_prints() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let before = cli.publish("unrelated", "x").await;
+    let first = cli.publish("a", "1\n").await;
+    let second = cli.publish("a", "2\n").await;
+    let between = cli.publish("unrelated", "y").await;
+    let third = cli.publish("a", "3\n").await;
+    let deleted = cli.json("config rm a").await["revision"].as_u64().unwrap();
+    for (revision, content) in [(third, "3\n"), (first, "1\n"), (between, "2\n")] {
+        assert_eq!(cli.ok(&format!("config get a --revision {revision}")).await, content);
+        cli.ok(&format!("config rollback a --to-revision {revision}")).await;
+        assert_eq!(cli.ok("config get a").await, content);
+    }
+    let plan = cli.ok(&format!("config rollback a --to-revision {first} --dry-run")).await;
+    assert!(plan.contains("-2\n+1\n"), "{plan}");
+    assert_eq!(cli.json(&format!("config rollback a --to-revision {second}")).await["changes"], 0);
+    for revision in [before, deleted] {
+        cli.fails(&format!("config rollback a --to-revision {revision}"), "did not exist").await;
+    }
+    Cli::check(&cli.run("config rollback a --revision 1", "").await, 2, "NAME --to-revision N");
+    assert_eq!(cli.run("config rollback --id 1 --to-revision 1", "").await.code, Some(2));
+}
+
+#[tokio::test]
+async fn rollback_never_shows_incomplete_plan() {
+    let guarded = Guarded::start(1).await;
+    run(&guarded.cluster, &["role", "grant", "developer", "prod:*:*", "w"]).await;
+    let (admin, dev) = (Cli::logged_in(&guarded, "nacos"), Cli::logged_in(&guarded, "dev"));
+    let revision = apply(&admin, &["dev/G/x", "prod/G/x"], "new").await;
+    let line = format!("config rollback --revision {revision}");
+    dev.fails(&format!("{line} --dry-run"), "cannot list all changes").await;
+    dev.fails(&format!("{line} -n dev"), "cannot list all changes").await;
+    Cli::check(&dev.run(&line, "").await, 0, "configurations that you cannot read");
+    admin.fails("config get prod/G/x", "not found").await;
+}
+
+/// Runs a command on a pseudo-terminal. At the prompt, awaits `meanwhile` and then types `reply`.
+/// Returns whether the command succeeded, and its output.
+#[cfg(target_os = "linux")]
+async fn on_terminal(cli: &Cli, line: &str, meanwhile: impl Future, reply: &str) -> (bool, String) {
+    use std::process::Stdio;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use crate::harness::{QUORATE, without_settings};
+
+    let mut command = tokio::process::Command::new("script");
+    without_settings(command.as_std_mut());
+    command.args(["-qec", &format!("'{QUORATE}' {line}"), "/dev/null"]).envs(cli.variables());
+    command.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().expect("script from util-linux is installed");
+    let (mut stdin, mut stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let mut output = Vec::new();
+    while stdout.read_buf(&mut output).await.unwrap() > 0 {
+        if output.ends_with(b"[y/N] ") {
+            meanwhile.await;
+            stdin.write_all(reply.as_bytes()).await.unwrap();
+            stdout.read_to_end(&mut output).await.unwrap();
+            break;
+        }
+    }
+    (child.wait().await.unwrap().success(), String::from_utf8(output).unwrap())
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn rollback_on_terminal_does_only_what_was_confirmed() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let first = cli.publish("a", "1").await;
+    cli.publish("a", "2").await;
+    let (success, output) = on_terminal(&cli, "config rollback a", async {}, "\n").await;
+    assert!(!success && output.contains("restore  public/DEFAULT_GROUP/a"), "{output}");
+    assert_eq!(cli.ok("config get a").await, "2");
+
+    let line = format!("config rollback a --to-revision {first}");
+    let (success, output) = on_terminal(&cli, &line, cli.publish("a", "3"), "y\n").await;
+    assert!(!success && output.contains("changed while waiting for confirmation"), "{output}");
+    assert_eq!(cli.ok("config get a").await, "3");
+
+    let (success, output) = on_terminal(&cli, &line, async {}, "y\n").await;
+    assert!(success && output.contains("[y/N]"), "{output}");
+    assert_eq!(cli.ok("config get a").await, "1");
+    let (success, output) = on_terminal(&cli, "config rollback a --yes", async {}, "n\n").await;
+    assert!(success && !output.contains("[y/N]"), "{output}");
+    assert_eq!(cli.ok("config get a").await, "3");
+}

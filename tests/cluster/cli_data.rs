@@ -173,7 +173,7 @@ async fn unknown_namespace_gets_one_warning() {
         cli.fails(&format!("namespace {line}"), r#"use the ID "3f2a""#).await;
     }
     cli.ok("namespaces rename cn China").await;
-    assert_ne!(cli.json("namespace get cn").await["namespaceDesc"], "-");
+    assert_eq!(cli.json("namespace get cn").await["namespaceShowName"], "China");
 }
 
 #[tokio::test]

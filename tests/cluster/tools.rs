@@ -204,7 +204,10 @@ async fn apply_and_import_sync_a_directory() {
 
     person.saves("wrong/dev/orders/a b.txt", b"1");
     let refused = person.type_with("apply -f ~/wrong", &[], "").await.refused();
-    assert!(refused.contains("dev/orders/a b.txt") && refused.contains("Allowed are"), "{refused}");
+    assert!(
+        refused.contains("dev/orders/a b.txt") && refused.contains("Valid characters:"),
+        "{refused}"
+    );
     person.saves("wrong/dev/orders/a b.txt", b"");
     person.saves("rules/dev/QUORATE/validation.json", br#"{"wellFormed": ["json"]}"#);
     person.types("apply -f ~/rules").await;
@@ -232,7 +235,7 @@ async fn service_and_namespace_commands_change_state() {
     let absent = person.type_with("namespace rm dve", &[], "").await.refused();
     assert!(absent.contains("dve"), "{absent}");
     let wrong = person.type_with("namespace add a.b", &[], "").await.refused();
-    assert!(wrong.contains("Allowed are letters, digits, _ and -"), "{wrong}");
+    assert!(wrong.contains("Valid characters: letters, digits, _ and -"), "{wrong}");
     person.type_with("config publish dev/G/a", &[], "1").await.done();
     let refused = person.type_with("namespace rm dev", &[], "").await.refused();
     assert!(refused.contains("it still has configurations"), "{refused}");

@@ -140,7 +140,6 @@ pub(super) fn task(
         ("config", "export") => Work::Transfer(transfer::export_task(inner)),
         ("config", "rollback") => Work::Rollback(config::rollback_task(inner)),
         ("config", "gray") => Work::Gray(gray::task(inner, environment)),
-        ("gray", _) => Work::Gray(gray::task(flags, environment)),
         ("config", _) => Work::Config(config::task(verb, inner)),
         ("service", _) => Work::Service(service::task(verb, inner, environment)),
         ("namespace", _) => Work::Namespace(namespace::task(verb, inner)),

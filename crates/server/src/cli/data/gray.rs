@@ -10,7 +10,7 @@ use crate::administer::data::{GrayAction, GrayRule, GrayTask};
 use crate::cli::arguments::{option, switch};
 use crate::parameters;
 
-/// Defines `gray`. The caller adds the connection flags, `--namespace`, `--group` and `--json`.
+/// Defines `gray`, which inherits the global flags of `config`.
 pub(super) fn command() -> Command {
     let tag = |help| option("tag", "tag", "TAG", help).value_parser(parse_tag);
     let selected = || tag("Select the release for this tag [default: the release by IP address]");

@@ -1,4 +1,4 @@
-//! Import and export: archives as other servers write them, policies, and a way there and back.
+//! Import and export of ZIP archives over HTTP, and other bulk operations.
 
 use std::io::{Cursor, Read, Write};
 use std::net::SocketAddr;
@@ -87,7 +87,7 @@ const METADATA: &str = "metadata:\n- {dataId: a.json, group: G, type: json, desc
     - {dataId: b, group: G, type: text, appName: shop}\n- {dataId: away, group: G, type: text}\n";
 
 #[tokio::test]
-async fn archives_are_imported_by_their_policy() {
+async fn import_applies_conflict_policy() {
     let cluster = Cluster::alone(&Options::default()).await;
     let client = cluster.client(0);
     let address = client.address();
@@ -140,12 +140,12 @@ async fn archives_are_imported_by_their_policy() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_imported_changes_nothing() {
+async fn invalid_import_changes_nothing() {
     let cluster = Cluster::alone(&Options::default()).await;
     let address = cluster.client(0).address();
     let good = packed(&[("G/a", "1")]);
     let metadata = |text: &str| packed(&[("G/a", "1"), (".metadata.yml", text)]);
-    let spaced = packed(&[("G/a", "1"), ("G/a b", "1")]);
+    let spaced = packed(&[("G/a", "1"), ("G/a b", "1"), ("G/c,d", "1")]);
     let latin = {
         let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
         zip.start_file("G/a", SimpleFileOptions::default()).unwrap();
@@ -155,7 +155,7 @@ async fn what_cannot_be_imported_changes_nothing() {
     for (file, query, v1, v3) in [
         (None, "", 100_005, 100_005),
         (Some(b"no zip".to_vec()), "", 100_005, 100_005),
-        (Some(packed(&[("a/b/c", "1")])), "", 100_005, 100_005),
+        (Some(packed(&[("a/b/c/d", "1")])), "", 100_005, 100_005),
         (Some(metadata("metadata: []")), "", 100_002, 100_002),
         (Some(metadata("metadata: [{dataId: a}]")), "", 100_002, 100_002),
         (Some(packed(&[("G/a", "1"), (".meta.yml", "a=b=c")])), "", 100_002, 100_002),
@@ -168,20 +168,20 @@ async fn what_cannot_be_imported_changes_nothing() {
         let answer = upload(address, &path, file.as_deref()).await;
         assert_eq!((answer.status, &body(&answer)["code"]), (200, &json!(v3)), "{query} {v3}");
     }
-    // One entry that may not be so, and nothing is imported of all.
+    // The error lists all invalid entries, and the valid one is not imported.
     let answer = upload(address, V1, Some(&spaced)).await;
     let text = String::from_utf8(answer.body).unwrap();
     assert_eq!(answer.status, 400, "{text}");
-    assert!(text.contains("G/a b") && text.contains("dataId"), "{text}");
+    assert!(["G/a b", "G/c,d", "dataId"].iter().all(|part| text.contains(part)), "{text}");
     let answer = upload(address, &format!("{ADMIN}?policy=MAYBE"), Some(&spaced)).await;
     assert_eq!((answer.status, body(&answer)["code"].clone()), (400, json!(20_002)));
     let list = "/nacos/v3/admin/cs/config/list?dataId=&groupName=";
     assert_eq!(body(&get(address, list).await)["data"]["totalCount"], 0);
 }
 
-/// Who is refused is told what to do.
+/// Each error explains how to correct the request.
 #[tokio::test]
-async fn refusals_say_how_it_is_done() {
+async fn errors_explain_the_fix() {
     let cluster = Cluster::alone(&Options::default()).await;
     let address = cluster.client(0).address();
     let latin = {
@@ -191,9 +191,9 @@ async fn refusals_say_how_it_is_done() {
         zip.finish().unwrap().into_inner()
     };
     for (file, told) in [
-        (packed(&[("export/G/a.txt", "1")]), "<group>/<dataId>, and this one export/G/a.txt"),
-        (latin, "G/latin.txt: no UTF-8"),
-        (b"a,b".to_vec(), "the file is no ZIP archive"),
+        (packed(&[("a.txt", "1")]), "a.txt: expected an entry named GROUP/DATA-ID"),
+        (latin, "G/latin.txt is not UTF-8"),
+        (b"a,b".to_vec(), "the file is not a ZIP archive"),
     ] {
         for path in [V1, ADMIN] {
             let answer = body(&upload(address, path, Some(&file)).await);
@@ -226,14 +226,14 @@ async fn refusals_say_how_it_is_done() {
         let text = String::from_utf8_lossy(&answer.body);
         assert!(answer.status == status && text.contains(told), "{}: {text}", answer.status);
     }
-    // Where the text is the reference's, it stands beside it.
+    // Nacos's error text cannot change, so a header carries the explanation.
     let name = "/nacos/v1/cs/configs?dataId=a%20b&group=G";
     let allowed = get(address, name).await.header("Quorate-Allowed").map(str::to_owned);
     assert_eq!(allowed.as_deref(), Some("letters, digits, _ - . and :"));
 }
 
 #[tokio::test]
-async fn what_is_exported_can_be_imported() {
+async fn export_round_trips() {
     let cluster = Cluster::alone(&Options::default()).await;
     let client = cluster.client(0);
     let address = client.address();
@@ -269,7 +269,7 @@ async fn what_is_exported_can_be_imported() {
         client.remove(&Key::new("a.json")).await.acknowledged();
         let again = upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&answer.body)).await;
         assert_eq!(body(&again)["data"]["succCount"], 2, "{path}");
-        // The older form and the third generation leave the tags out: they are as they were.
+        // Restore the tags, which the 1.x format and the v3 API omit.
         assert_eq!(
             body(&upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&archive)).await)["code"],
             200
@@ -282,12 +282,63 @@ async fn what_is_exported_can_be_imported() {
     assert_eq!(get(address, &format!("{path},x")).await.status, 400);
     let answer = get(address, &path).await;
     assert_eq!(unpacked(&answer.body)[0].0, "G/b");
-    assert_eq!(get(address, "/nacos/v1/cs/configs?export=true").await.status, 500);
     let none = get(address, "/nacos/v1/cs/configs?exportV2=true&dataId=nothing&ids=").await;
     assert_eq!(unpacked(&none.body), [(".metadata.yml".to_owned(), "metadata: []\n".to_owned())]);
 }
 
-/// The numbers of all configurations there are.
+#[tokio::test]
+async fn export_without_ids_returns_everything_that_matches_the_filter() {
+    let cluster = Cluster::alone(&Options::default()).await;
+    let address = cluster.client(0).address();
+    let archive = packed(&[("G/a", "1"), ("G/b", "2"), ("H/c", "3")]);
+    assert_eq!(body(&upload(address, V1, Some(&archive)).await)["code"], 200);
+    for (path, expected) in [
+        ("/nacos/v1/cs/configs?export=true", &["G/a", "G/b", "H/c"][..]),
+        ("/nacos/v1/cs/configs?exportV2=true&group=G", &[".metadata.yml", "G/a", "G/b"]),
+        ("/nacos/v3/admin/cs/config/export?groupName=H", &[".metadata.yml", "H/c"]),
+        ("/v3/console/cs/config/export2?dataId=b", &[".metadata.yml", "G/b"]),
+    ] {
+        let response = get(address, path).await;
+        assert_eq!(response.status, 200, "{path}");
+        let mut names: Vec<_> = unpacked(&response.body).into_iter().map(|it| it.0).collect();
+        names.sort();
+        assert_eq!(names, expected, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn overwrite_keeps_metadata_that_the_archive_omits() {
+    let cluster = Cluster::alone(&Options::default()).await;
+    let address = cluster.client(0).address();
+    let form =
+        "dataId=a&group=G&content=0&desc=old&use=u&effect=e&schema=s&config_tags=t&appName=p";
+    assert_eq!(send(address, "POST", "/nacos/v1/cs/configs", "", form).await.status, 200);
+    let metadata = |more| format!("metadata:\n- {{dataId: a, group: G, type: text{more}}}\n");
+    for (archive, content, description) in [
+        (packed(&[("G/a", "1")]), "1", "old"),
+        (packed(&[("G/a", "2"), (".metadata.yml", &metadata(""))]), "2", "old"),
+        (packed(&[("G/a", "3"), (".metadata.yml", &metadata(", desc: new"))]), "3", "new"),
+    ] {
+        upload(address, &format!("{V1}&policy=OVERWRITE"), Some(&archive)).await;
+        let stored = body(&get(address, "/nacos/v1/cs/configs?show=all&dataId=a&group=G").await);
+        let fields = ["content", "desc", "use", "effect", "schema", "configTags", "appName"];
+        let actual = fields.map(|field| stored[field].as_str().unwrap_or_default());
+        assert_eq!(actual, [content, description, "u", "e", "s", "t", "p"]);
+    }
+}
+
+#[tokio::test]
+async fn import_accepts_archive_repacked_on_another_system() {
+    let cluster = Cluster::alone(&Options::default()).await;
+    let client = cluster.client(0);
+    let archive = packed(&[("export\\G\\a", "1"), ("__MACOSX/._export", "resource fork")]);
+    let response = body(&upload(client.address(), V1, Some(&archive)).await);
+    let expected = json!({"succCount": 1, "skipCount": 0, "unrecognizedCount": 1,
+        "unrecognizedData": [{"itemName": "__MACOSX/._export"}]});
+    assert_eq!(response["data"], expected);
+    assert_eq!(client.read(&Key::new("a")).await.as_deref(), Some("1"));
+}
+
 #[tokio::test]
 async fn export_is_rejected_when_import_would_exceed_its_memory_limit() {
     let options = Options::default()
@@ -329,6 +380,7 @@ async fn export_is_rejected_when_import_would_exceed_the_upload_limit() {
     assert!(body(&exported)["data"].as_str().unwrap().contains("form_body_max_bytes"));
 }
 
+/// Returns the IDs of all configurations.
 async fn numbers(address: SocketAddr) -> Vec<String> {
     let list = "/nacos/v3/admin/cs/config/list?dataId=&groupName=&pageNo=1&pageSize=5000";
     let listed = body(&get(address, list).await);
@@ -337,7 +389,7 @@ async fn numbers(address: SocketAddr) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_archive_is_imported_whole_or_not_at_all() {
+async fn import_is_atomic() {
     let cluster = Cluster::alone(&Options::default()).await;
     let address = cluster.client(0).address();
     let rules =
@@ -351,11 +403,11 @@ async fn an_archive_is_imported_whole_or_not_at_all() {
     assert_eq!(upload(address, V1, Some(&archive)).await.status, 429);
     let history = "/nacos/v1/cs/history/configs?tenant=public";
     let left = body(&get(address, history).await);
-    assert_eq!(left.as_array().map(Vec::len), Some(1), "the rules alone: {left}");
+    assert_eq!(left.as_array().map(Vec::len), Some(1), "only the rules remain: {left}");
 }
 
 #[tokio::test]
-async fn many_are_listed_and_removed_at_once() {
+async fn bulk_delete_removes_listed_ids() {
     let cluster = Cluster::alone(&Options::default()).await;
     let address = cluster.client(0).address();
     let part =
@@ -364,10 +416,10 @@ async fn many_are_listed_and_removed_at_once() {
     let made = send(address, "POST", "/quorate/v1/changes", "", &changes).await;
     assert_eq!(made.status, 200, "{}", body(&made));
     let ids = numbers(address).await;
-    assert_eq!(ids.len(), 600, "a page is as large as it was asked to be");
-    // A list, and the parameter several times.
+    assert_eq!(ids.len(), 600, "the requested page size applies");
+    // Use both a comma-separated list and a repeated parameter.
     let some = format!("ids={},{}&ids={}", ids[0], ids[1], ids[2]);
-    // Who asks is written with each of them.
+    // The user name is stored with each deletion, so its length is limited.
     let long = format!("&src_user={}", "x".repeat(129));
     for (more, status, left) in
         [("&dry-run=true", 400, 600), (",oops", 400, 600), (&*long, 500, 600), ("", 200, 597)]
@@ -378,9 +430,9 @@ async fn many_are_listed_and_removed_at_once() {
     }
 }
 
-/// The third generation names the namespace beside the numbers.
+/// The v3 API restricts IDs to the given namespace.
 #[tokio::test]
-async fn numbers_of_another_namespace_are_left_alone() {
+async fn v3_ignores_ids_of_other_namespaces() {
     let cluster = Cluster::alone(&Options::default()).await;
     let address = cluster.client(0).address();
     publish(cluster.client(0), "a", "x").await;
@@ -389,7 +441,7 @@ async fn numbers_of_another_namespace_are_left_alone() {
     let copied = json!([{"cfgId": id, "dataId": "b", "group": "G"}]).to_string();
     let answer = send(address, "POST", path, "", &copied).await;
     assert_eq!(body(&answer)["code"], 100_005);
-    // Of several with one number the first counts.
+    // If an ID is repeated, only its first entry is used.
     let twice = json!([{"cfgId": id, "dataId": "b"}, {"cfgId": id, "dataId": "c"}]).to_string();
     let path = "/v3/console/cs/config/clone?targetNamespaceId=public";
     assert_eq!(body(&send(address, "POST", path, "", &twice).await)["data"]["succCount"], 1);
@@ -397,7 +449,7 @@ async fn numbers_of_another_namespace_are_left_alone() {
     let copy = "/nacos/v1/cs/configs?dataId=b&group=G";
     assert_eq!(send(address, "DELETE", copy, "", "").await.status, 200);
     let path = format!("/nacos/v3/admin/cs/config/export?ids={id}&namespaceId=dev");
-    assert_eq!(unpacked(&get(address, &path).await.body).len(), 1, "the metadata alone");
+    assert_eq!(unpacked(&get(address, &path).await.body).len(), 1, "only the metadata");
     for (namespace, left) in [("&namespaceId=dev", 1), ("&namespaceId=public", 0)] {
         let path = format!("/nacos/v3/admin/cs/config/batch?ids={id}{namespace}");
         assert_eq!(send(address, "DELETE", &path, "", "").await.status, 200);
@@ -406,7 +458,7 @@ async fn numbers_of_another_namespace_are_left_alone() {
 }
 
 #[tokio::test]
-async fn an_instruction_that_cannot_be_read_is_not_forgotten() {
+async fn malformed_condition_is_not_ignored() {
     let cluster = Cluster::alone(&Options::default()).await;
     let (address, path) = (cluster.client(0).address(), "/nacos/v1/cs/configs");
     let publish = |head: &'static str, content: &str| {
@@ -426,7 +478,7 @@ async fn an_instruction_that_cannot_be_read_is_not_forgotten() {
         })
         .concat();
     let head = "Content-Type: multipart/form-data; boundary=B\r\n";
-    // What is to be removed may be said in the form, too.
+    // The form body can also specify what to delete.
     assert_eq!(send(address, "DELETE", path, "", "dataId=a&group=G&beta=true").await.status, 200);
     assert_eq!(get(address, "/nacos/v1/cs/configs?dataId=a&group=G").await.status, 200);
     let refused =

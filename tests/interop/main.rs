@@ -14,6 +14,7 @@ mod directory;
 mod endpoint;
 #[path = "../harness/harness.rs"]
 mod harness;
+mod java_properties;
 mod kubernetes;
 mod matrix;
 mod naming;

@@ -1,8 +1,10 @@
-//! Configurations as a ZIP archive: one entry `<group>/<dataId>` for each, and one that describes
-//! them. Two forms of the description are in use: `.meta.yml` of 1.x
-//! with applications only, and `.metadata.yml`, which is YAML.
+//! Reads and writes Nacos's ZIP export format: one `GROUP/DATA-ID` entry per configuration, and a
+//! metadata entry. The metadata is either `.meta.yml` (Nacos 1.x; lines with application names) or
+//! `.metadata.yml` (YAML). The HTTP import and the CLI share this reader.
 
-// Named by path, for the fuzz target that includes this file.
+// The paths are explicit because the fuzz target includes this file.
+#[path = "archive/entries.rs"]
+mod entries;
 #[path = "archive/scalar.rs"]
 mod scalar;
 #[cfg(test)]
@@ -10,7 +12,8 @@ mod scalar;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Cursor, Read, Write};
+use std::fmt;
+use std::io::{Cursor, Write};
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -18,41 +21,42 @@ use thiserror::Error;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
+use self::entries::{Entries, Entry};
+
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
-/// Each of these ends a line of the old metadata.
+/// The line separators of `.meta.yml`.
 const OLD_LINE_ENDS: [char; 3] = ['\r', '\n', '|'];
 
-/// Most configurations of an archive that is read.
+/// Maximum number of configurations in an archive that is read.
 const MAX_ENTRIES: usize = 20_000;
 
-/// Most nodes of the newer description: each configuration has up to seven names and values.
-const NODES: usize = 16 * MAX_ENTRIES;
+/// Maximum number of YAML nodes in `.metadata.yml`. A configuration has up to seven fields.
+const MAX_NODES: usize = 16 * MAX_ENTRIES;
 
-/// Largest entry, in bytes once inflated: a content of 10 Mi UTF-16 units in UTF-8.
+/// Maximum decompressed size of an entry, in bytes: 10 Mi UTF-16 code units encoded as UTF-8.
 const MAX_ENTRY_BYTES: usize = 30 * 1024 * 1024;
 
-/// How an archive describes its entries.
+/// The metadata format of an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// `.meta.yml`: lines with the application, where there is one. An archive with an application
-    /// that no such line can hold gets the newer form, which importers of both kinds take.
+    /// `.meta.yml`. If that format cannot represent an application name, the writer falls back to
+    /// `.metadata.yml`.
     Old,
-    /// `.metadata.yml`, for each configuration.
+    /// `.metadata.yml`.
     New {
-        /// Whether tags are among it.
+        /// Whether to include tags.
         with_tags: bool,
     },
 }
 
-/// A configuration in an archive. Nothing of one that was read is checked, but that its content is
-/// UTF-8.
+/// A configuration in an archive. The reader checks only that the content is UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Item {
     pub(crate) group: String,
     pub(crate) data_id: String,
     pub(crate) content: Bytes,
-    /// Declared type, or that by the ending of the data id.
+    /// The declared content type, or the one that the extension implies.
     pub(crate) kind: String,
     pub(crate) app: Option<String>,
     pub(crate) tags: Option<String>,
@@ -60,166 +64,160 @@ pub(crate) struct Item {
     pub(crate) encrypted_data_key: String,
 }
 
-/// What of an archive is no configuration.
+/// An entry that is not imported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unrecognized {
-    /// An entry that the metadata does not name.
+    /// A file that the metadata does not list.
     NotInMetadata(String),
-    /// Named by the metadata, and not there.
+    /// A file that the metadata lists but the archive lacks.
     NotInFile(String),
-    /// A name that is not `<group>/<dataId>`.
+    /// A file whose name is not `GROUP/DATA-ID`.
     Name(String),
+    /// A file that an operating system added, such as `.DS_Store`.
+    SystemFile(String),
 }
 
-/// An archive, read.
+impl fmt::Display for Unrecognized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotInMetadata(name) => write!(f, "{name}: not listed in {METADATA}"),
+            Self::NotInFile(name) => write!(f, "{name}: listed in {METADATA}, but missing"),
+            Self::Name(name) => write!(f, "{name}: expected an entry named GROUP/DATA-ID"),
+            Self::SystemFile(name) => write!(f, "{name}: added by the operating system"),
+        }
+    }
+}
+
+/// The contents of an archive.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Archive {
     pub(crate) items: Vec<Item>,
     pub(crate) unrecognized: Vec<Unrecognized>,
+    /// The directory around all entries, if there is one.
+    pub(crate) root: Option<String>,
+    /// Whether the content types come from the metadata rather than from extensions.
+    pub(crate) declares_types: bool,
+}
+
+impl Archive {
+    /// Explains why reading `bytes` produced no configurations.
+    pub(crate) fn explain_empty(&self, bytes: &[u8]) -> String {
+        match self.unrecognized.first() {
+            Some(entry) => format!("the archive contains no configurations ({entry})"),
+            None if ZipArchive::new(Cursor::new(bytes)).is_ok() => {
+                "the archive is empty".to_owned()
+            }
+            None if has_signature(bytes) => "the ZIP archive is truncated or corrupt".to_owned(),
+            None => "the file is not a ZIP archive".to_owned(),
+        }
+    }
 }
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, Error)]
 pub(crate) enum ArchiveError {
-    /// Neither form of description.
-    #[error("the metadata is malformed: {0}")]
+    #[error("the archive's metadata is malformed: {0}")]
     Metadata(String),
-    /// Not to be inflated.
-    #[error("the archive cannot be read: {0}")]
+    #[error("cannot read the archive: {0}")]
     Unreadable(String),
-    /// Over a limit of ours.
-    #[error("the archive has {0}")]
+    #[error("the archive is too large: {0}")]
     TooLarge(String),
-    /// An archive has one entry of a name.
-    #[error("two configurations are called {0}: choose one namespace")]
+    /// Configurations from different namespaces have the same group and data ID.
+    #[error("two configurations are named {0}; export one namespace at a time")]
     Twice(String),
-    /// Not to be made.
-    #[error("the archive cannot be written: {0}")]
+    #[error("cannot write the archive: {0}")]
     Write(#[from] zip::result::ZipError),
 }
 
-/// Reads an archive. Bytes that are none are an archive without entries. `admit` is asked before
-/// so many more bytes are taken into memory.
+impl ArchiveError {
+    fn too_many_entries() -> Self {
+        Self::TooLarge(format!("it has more than {MAX_ENTRIES} entries; split it"))
+    }
+}
+
+/// Returns whether the bytes start like a ZIP archive.
+pub(crate) fn has_signature(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"PK\x05\x06")
+}
+
+/// Reads an archive. As in Nacos, bytes that are not a ZIP archive give an empty result. `admit` is
+/// called with the size of each decompressed chunk, and returns whether it may be kept in memory.
 ///
 /// # Errors
-/// [`ArchiveError`] says what is wrong; nothing of the archive is to be used then.
+/// Returns [`ArchiveError`] if the archive is malformed or too large.
 pub(crate) fn read(
     bytes: &[u8],
     admit: &mut dyn FnMut(usize) -> bool,
 ) -> Result<Archive, ArchiveError> {
     let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(Archive::default()) };
-    let mut entries = Vec::new();
-    let mut metadata = None;
-    for index in 0..zip.len() {
-        let Some((name, content)) = entry(&mut zip, index, admit)? else { continue };
-        if metadata.is_none() && (name == OLD_METADATA || name == METADATA) {
-            let text = content.ok_or_else(|| ArchiveError::Metadata("no UTF-8".to_owned()))?;
-            metadata = Some((name, text));
-        } else {
-            entries.push((name, content));
-        }
-        if entries.len() > MAX_ENTRIES {
-            return Err(ArchiveError::TooLarge(format!("more than {MAX_ENTRIES} entries")));
-        }
+    let Entries { mut files, system_files, root } = entries::read(&mut zip, admit)?;
+    let position = |name: &&str| files.iter().position(|entry| entry.name == *name);
+    let metadata = [METADATA, OLD_METADATA].iter().find_map(position).map(|at| files.remove(at));
+    if files.len() > MAX_ENTRIES {
+        return Err(ArchiveError::too_many_entries());
     }
-    match metadata {
-        Some((name, text)) if name == METADATA => described(entries, &text),
-        Some((_, text)) => old(entries, &text),
-        None => old(entries, ""),
-    }
+    let mut archive = match metadata {
+        None => read_old(files, "")?,
+        Some(Entry { name, content: None }) => {
+            return Err(ArchiveError::Metadata(format!("{name} is not UTF-8")));
+        }
+        Some(Entry { name, content: Some(text) }) if name == METADATA => read_new(files, &text)?,
+        Some(Entry { content: Some(text), .. }) => read_old(files, &text)?,
+    };
+    archive.unrecognized.extend(system_files.into_iter().map(Unrecognized::SystemFile));
+    Ok(Archive { root, ..archive })
 }
 
-/// Name and text; `None` when it is none.
-type ArchiveEntry = (String, Option<String>);
-
-fn entry(
-    zip: &mut ZipArchive<Cursor<&[u8]>>,
-    index: usize,
-    admit: &mut dyn FnMut(usize) -> bool,
-) -> Result<Option<ArchiveEntry>, ArchiveError> {
-    let unreadable = |error: String| ArchiveError::Unreadable(error);
-    let mut file = zip.by_index(index).map_err(|error| unreadable(error.to_string()))?;
-    if file.is_dir() {
-        return Ok(None);
-    }
-    let name = file.name().map_err(|error| unreadable(error.to_string()))?.into_owned();
-    let mut content = Vec::new();
-    let mut chunk = vec![0; 64 * 1024];
-    // What an archive says of its sizes is not believed.
-    loop {
-        let read = file.read(&mut chunk).map_err(|error| unreadable(format!("{name}: {error}")))?;
-        let Some(read) = chunk.get(..read).filter(|read| !read.is_empty()) else { break };
-        if content.len() + read.len() > MAX_ENTRY_BYTES {
-            return Err(ArchiveError::TooLarge(format!(
-                "an entry {name} of more than {MAX_ENTRY_BYTES} bytes"
-            )));
-        }
-        if !admit(read.len()) {
-            return Err(ArchiveError::TooLarge(
-                "more bytes than this node has room for".to_owned(),
-            ));
-        }
-        content.extend_from_slice(read);
-    }
-    // What some systems add to archives is no configuration, and need not be a text.
-    Ok(Some((name, String::from_utf8(content).ok())))
-}
-
-/// The content of a configuration, which must be a text.
-fn text_of(name: &str, content: Option<String>) -> Result<String, ArchiveError> {
+fn require_text(name: &str, content: Option<String>) -> Result<String, ArchiveError> {
     content.ok_or_else(|| {
-        let why = format!("{name}: no UTF-8: convert it, and pack the archive again");
-        ArchiveError::Unreadable(why)
+        let reason = format!("{name} is not UTF-8; convert it and create the archive again");
+        ArchiveError::Unreadable(reason)
     })
 }
 
-/// The form of 1.x, or none at all.
-fn old(entries: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
+/// Reads the files of an archive that has `.meta.yml` or no metadata.
+fn read_old(files: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let mut apps = BTreeMap::new();
     for line in metadata.split(OLD_LINE_ENDS).filter(|line| !line.is_empty()) {
-        match line.split('=').collect::<Vec<_>>().as_slice() {
-            [name, app] => drop(apps.insert((*name).to_owned(), (*app).to_owned())),
-            _ => return Err(ArchiveError::Metadata(format!("no line name=application: {line}"))),
+        let Some((key, app)) = line.split_once('=').filter(|(_, app)| !app.contains('=')) else {
+            let reason = format!("expected KEY=APPLICATION, but found {line:?}");
+            return Err(ArchiveError::Metadata(reason));
+        };
+        if apps.insert(key, app).is_some_and(|other| other != app) {
+            return Err(ArchiveError::Metadata(format!("{key} has two different values")));
         }
     }
     let mut archive = Archive::default();
-    for (name, content) in entries {
+    for Entry { name, content } in files {
         let parts: Vec<&str> = name.split('/').collect();
         let [group, data_id] = parts.as_slice() else {
             archive.unrecognized.push(Unrecognized::Name(name));
             continue;
         };
-        if content.is_none() && data_id.starts_with('.') {
-            // What a system keeps beside the files of a folder.
-            archive.unrecognized.push(Unrecognized::Name(name));
-            continue;
-        }
-        let content = text_of(&name, content)?;
         archive.items.push(Item {
             group: (*group).to_owned(),
             data_id: (*data_id).to_owned(),
-            content: content.into(),
-            kind: kind_of(data_id).to_owned(),
-            app: apps.remove(&old_name(group, data_id)),
+            content: require_text(&name, content)?.into(),
+            kind: type_from_extension(data_id).to_owned(),
+            app: apps.remove(old_key(group, data_id).as_str()).map(str::to_owned),
             ..Item::default()
         });
     }
     Ok(archive)
 }
 
-/// As a line of the old metadata calls a configuration.
-fn old_name(group: &str, data_id: &str) -> String {
+/// Returns the key of a configuration in `.meta.yml`.
+fn old_key(group: &str, data_id: &str) -> String {
     let data_id = match data_id.rsplit_once('.') {
-        Some((stem, ending)) => format!("{stem}~{ending}"),
+        Some((stem, extension)) => format!("{stem}~{extension}"),
         None => data_id.to_owned(),
     };
     format!("{group}.{data_id}.app")
 }
 
-/// The type that the ending of a data id tells.
-fn kind_of(data_id: &str) -> &'static str {
-    let ending = data_id.rsplit_once('.').map_or("", |(_, ending)| ending).to_ascii_lowercase();
-    match ending.as_str() {
+fn type_from_extension(data_id: &str) -> &'static str {
+    let extension = data_id.rsplit_once('.').map_or("", |(_, extension)| extension);
+    match extension.to_ascii_lowercase().as_str() {
         "yml" | "yaml" => "yaml",
         "properties" => "properties",
         "json" => "json",
@@ -230,8 +228,8 @@ fn kind_of(data_id: &str) -> &'static str {
     }
 }
 
-/// One configuration in the newer metadata.
-#[derive(Deserialize)]
+/// One configuration in `.metadata.yml`.
+#[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MetadataRow {
     data_id: Option<String>,
@@ -243,52 +241,62 @@ struct MetadataRow {
     encrypted_data_key: Option<String>,
 }
 
-/// What the newer metadata names.
-fn described(entries: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
-    let malformed = |text: &str| ArchiveError::Metadata(text.to_owned());
-    // Whatever the one property is called, as in the reference.
+/// Reads the files of an archive that has `.metadata.yml`.
+fn read_new(files: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_nodes: NODES, max_events: 2 * NODES },
+        budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: 2 * MAX_NODES },
     };
-    let read: BTreeMap<String, Vec<MetadataRow>> =
+    // As in Nacos, the top-level key can have any name.
+    let document: BTreeMap<String, Vec<MetadataRow>> =
         serde_saphyr::from_str_with_options(metadata, options)
             .map_err(|error| ArchiveError::Metadata(error.without_snippet().to_string()))?;
-    let rows = read.into_values().next().filter(|rows| !rows.is_empty());
-    let rows = rows.ok_or_else(|| malformed("no list of configurations"))?;
-    let mut contents: BTreeMap<String, Option<String>> = entries.into_iter().collect();
-    let mut archive = Archive::default();
-    for row in rows {
-        let filled = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
-        let required =
-            |name: &str, text| filled(text).ok_or_else(|| malformed(&format!("no {name}")));
-        let data_id = required("dataId", row.data_id)?;
-        let group = required("group", row.group)?;
-        let kind = required("type", row.r#type)?;
+    let rows = document.into_values().next().filter(|rows| !rows.is_empty());
+    let rows =
+        rows.ok_or_else(|| ArchiveError::Metadata("it lists no configurations".to_owned()))?;
+    let mut contents: BTreeMap<_, _> = files.into_iter().map(|it| (it.name, it.content)).collect();
+    let mut seen = BTreeMap::new();
+    let mut archive = Archive { declares_types: true, ..Archive::default() };
+    for (number, row) in (1..).zip(&rows) {
+        let non_blank = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
+        let required = |field: &str, text| {
+            non_blank(text)
+                .ok_or_else(|| ArchiveError::Metadata(format!("item {number} has no {field}")))
+        };
+        let data_id = required("dataId", &row.data_id)?;
+        let group = required("group", &row.group)?;
+        let kind = required("type", &row.r#type)?;
         let name = format!("{group}/{data_id}");
+        match seen.insert(name.clone(), row) {
+            None => {}
+            Some(first) if first == row => continue,
+            Some(_) => {
+                let reason = format!("{name} is listed twice with different values");
+                return Err(ArchiveError::Metadata(reason));
+            }
+        }
         let Some(content) = contents.remove(&name) else {
             archive.unrecognized.push(Unrecognized::NotInFile(name));
             continue;
         };
-        let content = text_of(&name, content)?;
         archive.items.push(Item {
             group,
             data_id,
-            content: content.into(),
+            content: require_text(&name, content)?.into(),
             kind,
-            app: row.app_name,
-            tags: filled(row.config_tags),
-            description: filled(row.desc).unwrap_or_default(),
-            encrypted_data_key: filled(row.encrypted_data_key).unwrap_or_default(),
+            app: row.app_name.clone(),
+            tags: non_blank(&row.config_tags),
+            description: non_blank(&row.desc).unwrap_or_default(),
+            encrypted_data_key: non_blank(&row.encrypted_data_key).unwrap_or_default(),
         });
     }
     archive.unrecognized.extend(contents.into_keys().map(Unrecognized::NotInMetadata));
     Ok(archive)
 }
 
-/// Writes an archive, its description last. It ends with the items: whoever gives up gives no more.
+/// Writes an archive, with the metadata last. To cancel, the caller ends the iterator early.
 ///
 /// # Errors
-/// [`ArchiveError::Twice`], [`ArchiveError::Write`].
+/// Returns [`ArchiveError::Twice`] if two items have the same name, or [`ArchiveError::Write`].
 pub(crate) fn write(
     items: impl IntoIterator<Item = Item>,
     format: Format,
@@ -303,7 +311,7 @@ pub(crate) fn write(
         zip.write_all(content).map_err(zip::result::ZipError::from)?;
         Ok(())
     };
-    let mut names = BTreeSet::new();
+    let (mut names, mut old_keys) = (BTreeSet::new(), BTreeSet::new());
     let with_tags = format == Format::New { with_tags: true };
     let mut lines = (format == Format::Old).then(String::new);
     let mut metadata = String::new();
@@ -313,9 +321,11 @@ pub(crate) fn write(
             return Err(ArchiveError::Twice(twice));
         }
         put(&name, &item.content)?;
-        lines = lines.and_then(|lines| Some(lines + &old_line(&item)?));
+        // The group `a.b` with the data ID `c.d` has the same key as `a` with `b.c.d`.
+        let is_unique = old_keys.insert(old_key(&item.group, &item.data_id));
+        lines = lines.filter(|_| is_unique).and_then(|lines| Some(lines + &old_line(&item)?));
         let tags = item.tags.filter(|_| with_tags);
-        describe(&Item { tags, ..item }, &mut metadata);
+        append_metadata(&Item { tags, ..item }, &mut metadata);
     }
     match lines {
         Some(lines) if lines.is_empty() => {}
@@ -326,22 +336,22 @@ pub(crate) fn write(
     Ok(zip.finish()?.into_inner())
 }
 
-/// What the old metadata says of one configuration, if it can: its lines have no quotes.
+/// Returns the `.meta.yml` line of an item, or `None` if the application name would need quoting.
 fn old_line(item: &Item) -> Option<String> {
     let Some(app) = item.app.as_deref().filter(|app| !app.trim().is_empty()) else {
         return Some(String::new());
     };
-    let name = old_name(&item.group, &item.data_id);
+    let name = old_key(&item.group, &item.data_id);
     (!app.contains(OLD_LINE_ENDS) && !app.contains('=')).then(|| format!("{name}={app}\r\n"))
 }
 
-/// Adds what the newer metadata says of one configuration.
-fn describe(item: &Item, into: &mut String) {
+/// Appends the `.metadata.yml` element of an item.
+fn append_metadata(item: &Item, into: &mut String) {
     let Item { group, data_id, content: _, kind, app, tags, description, encrypted_data_key } =
         item;
     let app = app.as_deref().unwrap_or_default();
     let tags = tags.as_deref().unwrap_or_default();
-    // In the order of their names; one that is empty is left out, but for the application.
+    // Like Nacos, sort the fields by name and omit empty ones, except for the application.
     let fields = [
         ("configTags", tags),
         ("dataId", data_id),
@@ -356,22 +366,22 @@ fn describe(item: &Item, into: &mut String) {
     }
 }
 
-/// Entry point of the fuzz target `archive`: whatever the bytes, as an archive or as the
-/// description in one, reading ends without a panic, within what was admitted.
+/// Entry point of the fuzz target `archive`. Reading any bytes as an archive or as metadata never
+/// panics and stays within the memory limit.
 #[cfg_attr(not(test), expect(dead_code, reason = "called by tests/fuzz, which includes this file"))]
 pub(crate) fn fuzz(bytes: &[u8]) {
-    const ROOM: usize = 1 << 20;
+    const LIMIT: usize = 1 << 20;
     let mut taken = 0;
     let mut admit = |more: usize| {
         taken += more;
-        taken <= ROOM
+        taken <= LIMIT
     };
     if let Ok(archive) = read(bytes, &mut admit) {
         let bytes: usize = archive.items.iter().map(|item| item.content.len()).sum();
-        assert!(bytes <= ROOM, "no more is read than was admitted");
+        assert!(bytes <= LIMIT, "the reader exceeded its memory limit");
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
-        drop(described(vec![("G/a".to_owned(), Some(String::new()))], text));
-        drop(old(Vec::new(), text));
+        drop(read_new(vec![Entry { name: "G/a".to_owned(), content: Some(String::new()) }], text));
+        drop(read_old(Vec::new(), text));
     }
 }

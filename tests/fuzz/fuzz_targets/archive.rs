@@ -1,4 +1,4 @@
-//! Archives of configurations as they are uploaded: the container, and the description inside.
+//! Fuzzes the reader for ZIP archives and their metadata.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Tables of a database as SQL, which somebody moves from.
+//! Fuzzes the parser for SQL dumps.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Bodies of gRPC requests: JSON, read as every kind of field.
+//! Fuzzes the parser for the JSON fields of gRPC requests.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Query strings, url-encoded and multipart forms as clients send them.
+//! Fuzzes the parsers for query strings, URL-encoded forms and multipart forms.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! What a client sends to the gRPC port, behind its greeting.
+//! Fuzzes the HTTP/2 frames that a client sends to the gRPC port after the preface.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Records of the Raft log as they are found on disk.
+//! Fuzzes the decoder for Raft log records.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! The list of a long poll as clients send it.
+//! Fuzzes the parser for the `Listening-Configs` parameter of a long poll.
 
 #![no_main]
 

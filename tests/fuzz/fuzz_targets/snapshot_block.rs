@@ -1,4 +1,4 @@
-//! Blocks of a snapshot as they come from disk or from another node.
+//! Fuzzes the decoder for snapshot blocks.
 
 #![no_main]
 

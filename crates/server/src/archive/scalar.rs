@@ -1,11 +1,11 @@
-//! Scalars of YAML 1.1 in the style of the reference's writer: plain where that is read back as the
-//! same text, else in quotes, and lines as a block.
+//! Writes YAML 1.1 scalars in the style that Nacos uses: plain if that parses as the same string,
+//! as a literal block if there are several lines, and otherwise quoted.
 
 use std::borrow::Cow;
 
 use serde_json::Value;
 
-/// A text as the value of a property of the metadata, which stands two spaces in.
+/// Formats a string as the value of a metadata field that is indented by two spaces.
 pub(super) fn written(text: &str) -> Cow<'_, str> {
     if text.chars().any(|c| (c.is_control() && c != '\n') || is_unusual(c)) {
         return quoted(text).into();
@@ -16,12 +16,12 @@ pub(super) fn written(text: &str) -> Cow<'_, str> {
     if is_plain(text) { text.into() } else { format!("'{}'", text.replace('\'', "''")).into() }
 }
 
-/// Line separators of Unicode and the byte order mark.
+/// Matches the Unicode line separators and the byte order mark.
 const fn is_unusual(c: char) -> bool {
     matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}')
 }
 
-/// In quotes. A string of JSON is one of YAML, but for what YAML takes for ends of lines.
+/// Double-quotes a string. A JSON string is valid YAML once YAML's extra line breaks are escaped.
 fn quoted(text: &str) -> String {
     let text = Value::from(text).to_string();
     [('\u{85}', "\\N"), ('\u{2028}', "\\L"), ('\u{2029}', "\\P"), ('\u{feff}', "\\uFEFF")]
@@ -30,9 +30,9 @@ fn quoted(text: &str) -> String {
 }
 
 fn block(text: &str) -> String {
-    let begins_well = !text.starts_with([' ', '\n']);
-    let ends_well = !text.ends_with("\n\n") && !text.lines().any(|line| line.ends_with(' '));
-    if !begins_well || !ends_well {
+    let has_safe_start = !text.starts_with([' ', '\n']);
+    let has_safe_end = !text.ends_with("\n\n") && !text.lines().any(|line| line.ends_with(' '));
+    if !has_safe_start || !has_safe_end {
         return quoted(text);
     }
     let mut written = String::from(if text.ends_with('\n') { "|" } else { "|-" });
@@ -48,21 +48,21 @@ fn block(text: &str) -> String {
 fn is_plain(text: &str) -> bool {
     let Some(first) = text.chars().next() else { return false };
     let followed_by_space = text.chars().nth(1).is_none_or(|c| c == ' ');
-    let begins_well = match first {
+    let has_safe_start = match first {
         '-' | '?' | ':' => !followed_by_space,
         _ => !"#,[]{}&*!|>'\"%@` ".contains(first),
     };
-    begins_well
+    has_safe_start
         && !text.starts_with("---")
         && !text.starts_with("...")
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
         && !text.contains(" #")
-        && !is_of_another_type(text)
+        && !is_non_string(text)
 }
 
-/// Whether a plain text would be read as something else than a text.
-fn is_of_another_type(text: &str) -> bool {
+/// Returns whether a plain scalar would parse as a type other than string.
+fn is_non_string(text: &str) -> bool {
     const WORDS: [&str; 9] = ["yes", "no", "true", "false", "on", "off", "null", "~", "<<"];
     if WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)) || text == "=" {
         return true;
@@ -72,21 +72,21 @@ fn is_of_another_type(text: &str) -> bool {
         return false;
     }
     let all = |text: &str, radix| !text.is_empty() && text.chars().all(|c| c.is_digit(radix));
-    let of_base =
+    let is_in_base =
         |prefix: &str, radix| digits.strip_prefix(prefix).is_some_and(|it| all(it, radix));
-    // A moment begins with a date; clock times count in sixties.
+    // A timestamp starts with a date. YAML 1.1 reads 12:30 as a base-60 number.
     let is_date = digits.split('-').count() == 3
         && digits.split('-').take(2).all(|part| all(part, 10))
         && digits
             .split('-')
             .nth(2)
             .is_some_and(|day| day.starts_with(|c: char| c.is_ascii_digit()));
-    let in_sixties = digits.contains(':')
+    let is_base_60 = digits.contains(':')
         && digits.split(':').all(|part| all(part.replace('.', "").as_str(), 10));
     digits.parse::<f64>().is_ok()
         || matches!(digits.to_ascii_lowercase().as_str(), ".inf" | ".nan")
-        || of_base("0x", 16)
-        || of_base("0b", 2)
+        || is_in_base("0x", 16)
+        || is_in_base("0b", 2)
         || is_date
-        || in_sixties
+        || is_base_60
 }

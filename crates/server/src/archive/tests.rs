@@ -1,7 +1,9 @@
-//! Both forms of archive, what is none, and the reference's quoting.
+//! Tests of both archive formats, archives from other tools, and YAML quoting.
+
+use proptest::prelude::*;
 
 use super::*;
-use proptest::prelude::*;
+
 fn packed(entries: &[(&str, &[u8])]) -> Vec<u8> {
     let mut zip = ZipWriter::new_stream(Vec::new());
     for (name, content) in entries {
@@ -20,7 +22,7 @@ fn unpack(entries: &[(&str, &[u8])]) -> Result<Archive, ArchiveError> {
 }
 
 #[test]
-fn the_form_of_1x() {
+fn read_supports_1x_format() {
     let meta = b"G.app~yaml.app=shop\r\n\nG2.plain.app=x|";
     let read =
         unpack(&[("G/app.yaml", b"a: 1"), ("G2/plain", b"c"), ("a/b/c", b""), (".meta.yml", meta)]);
@@ -37,7 +39,7 @@ fn the_form_of_1x() {
 }
 
 #[test]
-fn what_is_no_text_is_no_configuration() {
+fn read_rejects_binary_configuration() {
     let with = |meta: &str| unpack(&[("G/a", b"1"), ("G/b", b"\xff"), (METADATA, meta.as_bytes())]);
     let rows = |names: &[&str]| -> String {
         let row = |name| format!("- dataId: {name}\n  group: G\n  type: text\n");
@@ -50,14 +52,14 @@ fn what_is_no_text_is_no_configuration() {
         Err(ArchiveError::Unreadable(_))
     ));
     let read = unpack(&[("G/a", b"1"), ("G/.DS_Store", b"\xff")]).unwrap();
-    assert_eq!(read.unrecognized, [Unrecognized::Name("G/.DS_Store".to_owned())]);
-    // Without metadata it may have been one.
+    assert_eq!(read.unrecognized, [Unrecognized::SystemFile("G/.DS_Store".to_owned())]);
+    // Without metadata, the file may be a configuration in another encoding.
     let read = unpack(&[("G/a", b"1"), ("G/b", b"\xff")]);
     assert!(matches!(read, Err(ArchiveError::Unreadable(_))));
 }
 
 #[test]
-fn the_form_with_metadata() {
+fn read_supports_yaml_metadata() {
     let meta = "metadata:\n- appName: ''\n  dataId: y\n  group: 1\n  type: json\n  configTags: t1,t2\n  \
         desc: 'x: # y'\n- dataId: away\n  group: G\n  type: text\n";
     let read = unpack(&[("1/y", b"{}"), ("G/extra", b"z"), (".metadata.yml", meta.as_bytes())]);
@@ -94,7 +96,7 @@ fn the_form_with_metadata() {
 }
 
 #[test]
-fn what_is_no_archive_and_what_is_too_much() {
+fn read_enforces_size_limits() {
     assert_eq!(read(b"no zip", &mut |_| true).unwrap(), Archive::default());
     assert!(matches!(unpack(&[("G/a", b"\xff")]), Err(ArchiveError::Unreadable(_))));
     let bomb = packed(&[("G/a", &vec![b'a'; MAX_ENTRY_BYTES + 1])]);
@@ -110,7 +112,7 @@ fn what_is_no_archive_and_what_is_too_much() {
 }
 
 #[test]
-fn what_is_written_is_as_the_reference_writes_it() {
+fn write_matches_nacos_format() {
     let item = |group: &str, data_id: &str, kind: &str| Item {
         group: group.to_owned(),
         data_id: data_id.to_owned(),
@@ -128,14 +130,13 @@ fn what_is_written_is_as_the_reference_writes_it() {
     let write = |items: &[Item], format| super::write(items.to_vec(), format, DateTime::default());
     let meta = |format, name: &str| {
         let bytes = write(&configs, format).unwrap();
-        // Local header: version 20, flags 0x0808 but for what a name of ASCII does not need, deflate.
+        // Local header: version 20, the data descriptor flag, and deflate.
         assert_eq!(bytes[..4], *b"PK\x03\x04");
         assert_eq!((bytes[4], bytes[6] & 8, bytes[8]), (20, 8, 8));
         let mut zip = ZipArchive::new(Cursor::new(bytes.as_slice())).unwrap();
-        let last = zip.len() - 1;
-        let (found, text) = entry(&mut zip, last, &mut |_| true).unwrap().unwrap();
-        assert_eq!(found, name);
-        text.unwrap()
+        let last = entries::read(&mut zip, &mut |_| true).unwrap().files.pop().unwrap();
+        assert_eq!(last.name, name);
+        last.content.unwrap()
     };
     assert_eq!(
         meta(Format::New { with_tags: true }, METADATA),
@@ -152,7 +153,7 @@ fn what_is_written_is_as_the_reference_writes_it() {
 }
 
 #[test]
-fn issue_14_an_application_that_no_line_holds_is_exported_in_the_newer_form() {
+fn write_uses_yaml_metadata_when_app_name_needs_quoting() {
     for app in ["a=b", "a|b", "a\nG.other.app=b", "a\rb"] {
         let item = |data_id: &str, app: &str| Item {
             group: "G".to_owned(),
@@ -169,7 +170,7 @@ fn issue_14_an_application_that_no_line_holds_is_exported_in_the_newer_form() {
 }
 
 #[test]
-fn scalars_are_quoted_where_they_must_be() {
+fn scalars_are_quoted_only_when_needed() {
     for (text, want) in [
         ("plain", "plain"),
         ("10.0.0.1", "10.0.0.1"),
@@ -195,9 +196,98 @@ fn scalars_are_quoted_where_they_must_be() {
     }
 }
 
+/// Replaces a placeholder in the entry names with bytes that the ZIP writer would not accept.
+fn patched(mut archive: Vec<u8>, placeholder: &[u8], bytes: &[u8]) -> Vec<u8> {
+    while let Some(at) = archive.windows(placeholder.len()).position(|it| it == placeholder) {
+        archive[at..at + bytes.len()].copy_from_slice(bytes);
+    }
+    archive
+}
+
+#[test]
+fn read_normalizes_archives_from_other_tools() {
+    let yaml = "\u{feff}metadata:\r\n- {dataId: a, group: G, type: text, appName: shop}\r\n";
+    let utf16: Vec<u8> = yaml.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let lines = "\u{feff}G.a.app=shop\r\n".as_bytes();
+    let content = "\u{feff}1\r\n".as_bytes();
+    let cases: [&[(&str, &[u8])]; 5] = [
+        &[("G\\", b""), ("G\\a", content), (OLD_METADATA, lines)],
+        &[("./G/a", content), ("G/a", content), ("./.metadata.yml", &utf16)],
+        &[("x/y/G/a", content), ("x/y/.metadata.yml", yaml.as_bytes())],
+        &[
+            ("x/G/a", content),
+            ("x/.meta.yml", lines),
+            ("__MACOSX/._x", b"1"),
+            ("x/.DS_Store", b"1"),
+        ],
+        &[("G/a", content), (OLD_METADATA, lines), ("G/._a", b"\0\x05"), ("G/Thumbs.db", b"\xd0")],
+    ];
+    for entries in cases {
+        let archive = unpack(entries).unwrap();
+        assert_eq!(names(&archive), ["G/a"], "{entries:?}");
+        assert_eq!(archive.items[0].content, content);
+        assert_eq!(archive.items[0].app.as_deref(), Some("shop"));
+        assert!(archive.unrecognized.iter().all(|it| matches!(it, Unrecognized::SystemFile(_))));
+    }
+}
+
+#[test]
+fn read_removes_root_directory_only_if_it_holds_all_files() {
+    assert_eq!(names(&unpack(&[("x/G/a", b"1"), ("x/H/b", b"1")]).unwrap()), ["G/a", "H/b"]);
+    assert!(unpack(&[("dev/G/a", b"1"), ("prod/G/a", b"2")]).unwrap().items.is_empty());
+    assert_eq!(names(&unpack(&[("G/a", b"1"), ("G/sub/b", b"1")]).unwrap()), ["G/a"]);
+}
+
+#[test]
+fn read_decodes_gbk_names() {
+    // The second byte of the second character is 0x5c, a backslash in ASCII.
+    let archive = patched(packed(&[("G/NAME", b"1")]), b"NAME", b"\xb2\xe2\xd5\x5c");
+    assert_eq!(names(&read(&archive, &mut |_| true).unwrap()), ["G/测誠"]);
+}
+
+#[test]
+fn read_rejects_conflicting_entries() {
+    let twice =
+        "metadata:\n- {dataId: a, group: G, type: text}\n- {dataId: a, group: G, type: xml}";
+    let mut link = ZipWriter::new(Cursor::new(Vec::new()));
+    link.add_symlink("G/a", "../b", SimpleFileOptions::default()).unwrap();
+    for (archive, expected) in [
+        (packed(&[("G/a", b"1"), ("G\\a", b"2")]), "different contents map to G/a"),
+        (patched(packed(&[("G/one", b"1"), ("G/two", b"2")]), b"G/two", b"G/one"), "same name"),
+        (packed(&[("G/a", b"1"), (METADATA, twice.as_bytes())]), "G/a is listed twice"),
+        (packed(&[("G/a", b"1"), (OLD_METADATA, b"G.a.app=x\nG.a.app=y")]), "two different values"),
+        (link.finish().unwrap().into_inner(), "G/a is a symbolic link"),
+    ] {
+        let error = read(&archive, &mut |_| true).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn truncated_archive_is_reported_as_truncated() {
+    let archive = packed(&[("G/a", b"1")]);
+    let bytes = &archive[..archive.len() - 30];
+    let reason = read(bytes, &mut |_| true).unwrap().explain_empty(bytes);
+    assert_eq!(reason, "the ZIP archive is truncated or corrupt");
+}
+
+#[test]
+fn write_uses_yaml_metadata_when_1x_keys_collide() {
+    let items =
+        [("a.b", "c.d", "shop"), ("a", "b.c.d", "till")].map(|(group, data_id, app)| Item {
+            group: group.to_owned(),
+            data_id: data_id.to_owned(),
+            kind: "text".to_owned(),
+            app: Some(app.to_owned()),
+            ..Item::default()
+        });
+    let written = write(items.clone(), Format::Old, DateTime::default()).unwrap();
+    assert_eq!(read(&written, &mut |_| true).unwrap().items, items);
+}
+
 proptest! {
     #[test]
-    fn any_text_is_read_as_it_was_written(text in "[ -~\n\t:#'测-]{0,20}") {
+    fn scalars_round_trip(text in "[ -~\n\t:#'测-]{0,20}") {
         let yaml = format!("metadata:\n- x: {}\n", scalar::written(&text));
         type Rows = BTreeMap<String, Vec<BTreeMap<String, String>>>;
         let read: Rows = serde_saphyr::from_str(&yaml).unwrap();
@@ -205,7 +295,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_survived(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), at in 0..200_usize) {
+    fn read_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), at in 0..200_usize) {
         fuzz(&bytes);
         let whole = packed(&[("G/a", b"content"), (METADATA, &bytes)]);
         drop(read(&whole, &mut |_| true));

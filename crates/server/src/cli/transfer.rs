@@ -5,19 +5,31 @@ use std::path::PathBuf;
 use clap::{Arg, ArgMatches, Command, value_parser};
 
 use super::arguments::{option, switch};
-use crate::administer::data::transfer::{ApplyTask, DefaultNames, TransferTask};
-use crate::text::pairs::encoded;
+use crate::administer::data::transfer::{
+    ApplyTask, DefaultNames, ExportTask, FileFormat, Mode, TransferTask,
+};
+
+/// The values of `--format`.
+const FORMATS: [(&str, FileFormat); 5] = [
+    ("zip", FileFormat::Zip),
+    ("apollo", FileFormat::Apollo),
+    ("consul", FileFormat::Consul),
+    ("etcd", FileFormat::Etcd),
+    ("properties", FileFormat::Properties),
+];
 
 fn encoding() -> Arg {
-    option("encoding", "encoding", "NAME", "Encoding of the files, such as gbk [default: utf-8]")
+    let help =
+        "Encoding of files without a byte order mark, such as gbk or latin1 [default: utf-8]";
+    option("encoding", "encoding", "NAME", help)
 }
 
 fn dry_run() -> Arg {
     switch("dry_run", "dry-run", "Show the changes without making them")
 }
 
-fn path(help: &'static str) -> Arg {
-    Arg::new("folder")
+fn path_argument(help: &'static str) -> Arg {
+    Arg::new("path")
         .value_name("PATH")
         .required(true)
         .value_parser(value_parser!(PathBuf))
@@ -27,64 +39,94 @@ fn path(help: &'static str) -> Arg {
 /// Defines `apply`. The caller adds the connection flags, `--namespace`, `--group` and `--json`.
 pub(super) fn apply() -> Command {
     Command::new("apply")
-        .about("Publish a folder of configurations in one atomic change")
-        .arg(path("Folder to apply").long("folder").short('f'))
-        .arg(switch("prune", "prune", "Delete configurations that have no file"))
+        .about("Apply a directory of configuration files atomically")
+        .after_help(
+            "The directory contains files at NAMESPACE/GROUP/DATA-ID, as `quorate config export` \
+             writes them. A flat directory or a single file is applied to --namespace and --group, \
+             with file names as data IDs. An optional about.toml in the directory sets the type, \
+             description, tags and app of each file.",
+        )
+        .arg(path_argument("Directory or file to apply").long("folder").alias("file").short('f'))
+        .arg(switch(
+            "prune",
+            "prune",
+            "Delete configurations that have no file, in the directory's namespaces or, for a flat \
+             directory, in --group",
+        ))
         .args([dry_run(), encoding()])
 }
 
 pub(super) fn import() -> Command {
     Command::new("import")
-        .about("Import configurations from a folder, an archive or a key-value export")
-        .arg(path("Folder or file to import"))
-        .arg(option("prefix", "prefix", "TEXT", "Import only keys under this prefix"))
-        .arg(switch("overwrite", "overwrite", "Replace existing configurations that differ"))
-        .args([dry_run(), encoding()])
+        .about("Import configurations from a directory, a ZIP archive or a key-value export")
+        .after_help(
+            "PATH is a directory as for `quorate apply`, a Nacos ZIP archive, an Apollo export, the \
+             output of `consul kv export` or `etcdctl get -w json`, or a Java properties file.\n\n\
+             Each key of a key-value export becomes one configuration in --namespace. The part \
+             before the first / is the group, and later slashes become dots. To store a whole file \
+             as one configuration, use `quorate config publish`.",
+        )
+        .arg(path_argument("Directory or file to import"))
+        .args([
+            option("format", "format", "FORMAT", "Format of the file [default: detected]")
+                .value_parser(FORMATS.map(|(name, _)| name)),
+            option("prefix", "prefix", "PATH", "Import only keys below this prefix, and remove it"),
+            switch("overwrite", "overwrite", "Replace existing configurations that differ"),
+            switch("skip_invalid", "skip-invalid", "List invalid entries and import the others"),
+            dry_run(),
+            encoding(),
+        ])
 }
 
 pub(super) fn export() -> Command {
     Command::new("export")
-        .about("Export configurations to a folder")
-        .arg(path("Folder to write"))
-        .arg(Arg::new("text").value_name("TEXT").help("Text in the data ID or group"))
+        .about("Export configurations to a directory or a ZIP archive")
+        .after_help("A ZIP archive holds one namespace. --group exports only that group.")
+        .arg(path_argument("Directory, or a file ending in .zip; existing files are overwritten"))
+        .arg(
+            Arg::new("text")
+                .value_name("TEXT")
+                .help("Export only configurations whose data ID or group contains this text"),
+        )
 }
 
 fn text(flags: &ArgMatches, id: &str) -> Option<String> {
     flags.get_one::<String>(id).cloned()
 }
 
-fn folder(flags: &ArgMatches) -> PathBuf {
-    flags.get_one::<PathBuf>("folder").cloned().unwrap_or_default()
+fn path(flags: &ArgMatches) -> PathBuf {
+    flags.get_one::<PathBuf>("path").cloned().unwrap_or_default()
+}
+
+fn task(flags: &ArgMatches, prefix: String, mode: Mode) -> TransferTask {
+    TransferTask::Apply(ApplyTask {
+        path: path(flags),
+        encoding: text(flags, "encoding"),
+        names: DefaultNames { prefix, group: text(flags, "group") },
+        mode,
+        is_dry_run: flags.get_flag("dry_run"),
+    })
 }
 
 pub(super) fn apply_task(flags: &ArgMatches) -> TransferTask {
-    TransferTask::Apply(ApplyTask {
-        folder: folder(flags),
-        encoding: text(flags, "encoding"),
-        naming: None,
-        replaces: true,
-        prunes: flags.get_flag("prune"),
-        is_whole: true,
-        is_dry_run: flags.get_flag("dry_run"),
-    })
+    task(flags, String::new(), Mode::Apply { prune: flags.get_flag("prune") })
 }
 
 pub(super) fn import_task(flags: &ArgMatches) -> TransferTask {
-    TransferTask::Apply(ApplyTask {
-        folder: folder(flags),
-        encoding: text(flags, "encoding"),
-        naming: Some(DefaultNames {
-            prefix: text(flags, "prefix").unwrap_or_default(),
-            group: text(flags, "group"),
-        }),
-        replaces: flags.get_flag("overwrite"),
-        prunes: false,
-        is_whole: false,
-        is_dry_run: flags.get_flag("dry_run"),
-    })
+    let requested = text(flags, "format");
+    let format = FORMATS.into_iter().find(|(name, _)| requested.as_deref() == Some(name));
+    let mode = Mode::Import {
+        format: format.map(|(_, format)| format),
+        overwrite: flags.get_flag("overwrite"),
+        skip_invalid: flags.get_flag("skip_invalid"),
+    };
+    task(flags, text(flags, "prefix").unwrap_or_default(), mode)
 }
 
 pub(super) fn export_task(flags: &ArgMatches) -> TransferTask {
-    let query = text(flags, "text").map(|text| format!("name={}&", encoded(&text)));
-    TransferTask::Export { folder: folder(flags), query: query.unwrap_or_default() }
+    TransferTask::Export(ExportTask {
+        path: path(flags),
+        text: text(flags, "text"),
+        group: text(flags, "group"),
+    })
 }

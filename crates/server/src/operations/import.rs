@@ -1,7 +1,8 @@
-//! Users and roles of another cluster, taken over as they are there, passwords by their hashes. What is here and
-//! differs stays, unless it is to be replaced.
+//! Imports the users and roles of another cluster, with their password hashes. An existing entry
+//! that differs is kept unless the request asks to replace it.
 
 mod expressions;
+pub(crate) mod metadata;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +21,10 @@ use crate::access::tokens::random_id;
 use crate::access::{ANONYMOUS, DNS, is_hash};
 use crate::clock;
 
-/// Users and roles of one request, in all.
-const MOST: usize = 1000;
+/// Maximum total number of users and roles in one request.
+const MAX_ENTRIES: usize = 1000;
 
-/// What is to be here.
+/// The users and roles to import.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct Import {
@@ -31,10 +32,10 @@ pub(crate) struct Import {
     users: Vec<NewUser>,
     #[serde(default)]
     roles: Vec<NewRole>,
-    /// What is here and differs is overwritten.
+    /// Whether to overwrite existing entries that differ.
     #[serde(default)]
     replace: bool,
-    /// Nothing is written.
+    /// Whether to report the result without writing.
     #[serde(default)]
     dry_run: bool,
 }
@@ -43,7 +44,7 @@ pub(crate) struct Import {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct NewUser {
     name: String,
-    /// bcrypt; none: somebody gives it a password later.
+    /// The bcrypt password hash. Without one, the user is created disabled.
     hash: Option<String>,
     #[serde(default)]
     roles: BTreeSet<String>,
@@ -61,51 +62,55 @@ struct NewRole {
     permissions: BTreeSet<Permission>,
 }
 
-/// What came of it, a line for each.
+/// The result of an import, with one line per entry.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ImportReport {
-    /// Was not here.
+    /// Entries that were created.
     taken: Vec<String>,
-    /// Is here and differs: overwritten, if that was asked for.
+    /// Entries that exist with other values. They were overwritten if `replace` was set.
     changed: Vec<String>,
-    /// Users that cannot log in before somebody gives them a password.
+    /// Created users that cannot log in until an administrator enables them.
     disabled: Vec<String>,
-    /// Cannot be here, or grants nothing.
+    /// Entries that are invalid or unsupported.
     not_understood: Vec<String>,
 }
 
-/// Takes over what is not here, in one write.
+/// Imports users and roles in one atomic write.
 ///
 /// # Errors
-/// [`EditError`].
-pub(crate) async fn import(edit: Edit<'_>, wanted: &Import) -> Result<ImportReport, EditError> {
-    let Import { users, roles, replace: _, dry_run } = wanted;
-    if users.len() + roles.len() > MOST {
-        return refused(format!("up to {MOST} users and roles at one time are allowed"));
+/// Returns [`EditError`] if the request is invalid or the write fails.
+pub(crate) async fn import(edit: Edit<'_>, request: &Import) -> Result<ImportReport, EditError> {
+    let Import { users, roles, replace: _, dry_run } = request;
+    if users.len() + roles.len() > MAX_ENTRIES {
+        return refused(format!(
+            "cannot import more than {MAX_ENTRIES} users and roles in one request"
+        ));
     }
-    let names: BTreeSet<_> = users.iter().map(|it| (true, &it.name)).collect();
-    let names = names.into_iter().chain(roles.iter().map(|it| (false, &it.name)));
-    if names.collect::<BTreeSet<_>>().len() < users.len() + roles.len() {
-        return refused("a name stands there twice");
+    let mut seen = BTreeSet::new();
+    let user_names = users.iter().map(|user| ("user", &user.name));
+    let mut names = user_names.chain(roles.iter().map(|role| ("role", &role.name)));
+    if let Some((kind, name)) = names.find(|name| !seen.insert(*name)) {
+        return refused(format!("the {kind} {name:?} appears twice in the import"));
     }
     for role in users.iter().flat_map(|user| &user.roles) {
         check_name("role", role)?;
         if role == ADMIN_ROLE {
-            return refused(format!("write isAdmin for the role {ADMIN_ROLE}"));
+            return refused(format!("the role {ADMIN_ROLE} cannot be bound; set isAdmin instead"));
         }
     }
     let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>();
     let ids = ids.map_err(EditError::Refused)?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
-    let odd = permissions.map(|it| &it.resource).filter(|it| !is_understood(it));
-    let (odd, state): (Vec<_>, _) = (odd.cloned().collect(), edit.node.store().freeze());
-    let matched = tokio::task::spawn_blocking(move || expressions::matched(&state, odd));
-    // Without it there is less to read.
+    let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_understood(it));
+    let (unsupported, state): (Vec<_>, _) =
+        (unsupported.cloned().collect(), edit.node.store().freeze());
+    let matched = tokio::task::spawn_blocking(move || expressions::matched(&state, unsupported));
+    // The matches only add detail to the report, so a failure is not fatal.
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());
     edit.make(("access import", &what), |state| {
-        let (writes, report) = plan(state, wanted, &ids, &matched);
+        let (writes, report) = plan(state, request, &ids, &matched);
         Ok((if *dry_run { Vec::new() } else { writes }, report))
     })
     .await
@@ -113,11 +118,11 @@ pub(crate) async fn import(edit: Edit<'_>, wanted: &Import) -> Result<ImportRepo
 
 fn plan(
     state: &State,
-    wanted: &Import,
+    request: &Import,
     ids: &[String],
     matched: &BTreeMap<String, String>,
 ) -> (Vec<CellWrite>, ImportReport) {
-    let Import { users, roles, replace, dry_run: _ } = wanted;
+    let Import { users, roles, replace, dry_run: _ } = request;
     let (mut writes, mut report) = (Vec::new(), ImportReport::default());
     for role in roles {
         plan_role(state, (role, matched), *replace, &mut writes, &mut report);
@@ -138,11 +143,11 @@ fn plan_role(
     report: &mut ImportReport,
 ) {
     let title = format!("role {name}");
-    // What these may do is done by people who do not say who they are.
+    // These roles apply to unauthenticated callers or to administrators.
     if [ANONYMOUS, DNS, ADMIN_ROLE].contains(&&**name) {
         report
             .not_understood
-            .push(format!("{title}: a reserved name: grant its permissions yourself"));
+            .push(format!("{title}: reserved name; grant its permissions manually"));
         return;
     }
     if let Err(EditError::Refused(reason)) = check_name("role", name) {
@@ -156,7 +161,7 @@ fn plan_role(
         let fits = is_action && (1..=LONGEST_RESOURCE).contains(&resource.len());
         if !fits || !is_understood(resource) {
             let note = matched.get(resource).map_or("", String::as_str);
-            let line = format!("{title}: {resource} {action}: grants nothing here{note}");
+            let line = format!("{title}: {resource} {action}: grants nothing in Quorate{note}");
             report.not_understood.push(line);
         }
         if fits {
@@ -169,9 +174,9 @@ fn plan_role(
             writes.push(put(key, &role, None));
             report.taken.push(title);
         }
-        Some((here, _)) if here == role || role.permissions.is_empty() => {}
-        // It was bound to somebody before it was said what it may do.
-        Some((here, at)) if here.permissions.is_empty() => {
+        Some((stored, _)) if stored == role || role.permissions.is_empty() => {}
+        // The role was bound to a user before it received any permissions.
+        Some((stored, at)) if stored.permissions.is_empty() => {
             writes.push(put(key, &role, Some(at)));
             report.taken.push(title);
         }
@@ -179,58 +184,59 @@ fn plan_role(
             if replace {
                 writes.push(put(key, &role, Some(at)));
             }
-            report.changed.push(format!("{title}: other permissions"));
+            report.changed.push(format!("{title}: permissions"));
         }
     }
 }
 
 fn plan_user(
     state: &State,
-    (wanted, id): (&NewUser, &str),
-    // How many administrators are left by what is written so far.
+    (request, id): (&NewUser, &str),
+    // `admins` counts the enabled administrators that remain after the writes planned so far.
     (replace, admins): (bool, &mut usize),
     writes: &mut Vec<CellWrite>,
     report: &mut ImportReport,
 ) {
-    let NewUser { name, hash, roles, is_admin, is_disabled } = wanted;
+    let NewUser { name, hash, roles, is_admin, is_disabled } = request;
     let title = format!("user {name}");
     if let Err(EditError::Refused(reason)) = check_user_name(name) {
         report.not_understood.push(format!("{title}: {reason}"));
         return;
     }
-    let known = hash.as_ref().filter(|hash| is_hash(hash));
-    if hash.is_some() && known.is_none() {
+    let valid_hash = hash.as_ref().filter(|hash| is_hash(hash));
+    if hash.is_some() && valid_hash.is_none() {
         report
             .not_understood
-            .push(format!("{title}: its password is no bcrypt hash of cost 4 to 12"));
+            .push(format!("{title}: the password is not a bcrypt hash with a cost of 4 to 12"));
     }
     let credential =
         |hash: &String| Credential { id: id.to_owned(), hash: hash.clone(), until_ms: None };
     let fresh = User {
-        credentials: known.map(credential).into_iter().collect(),
+        credentials: valid_hash.map(credential).into_iter().collect(),
         roles: roles.clone(),
         is_admin: *is_admin,
-        // Nobody can log in as it: it must not pass for the administrator that has to be there.
-        is_disabled: *is_disabled || known.is_none(),
+        // A user without a password cannot log in, so it must not count as the last administrator.
+        is_disabled: *is_disabled || valid_hash.is_none(),
     };
     let key = user_cell(name);
-    let Some((here, at)) = held::<User>(state, &key) else {
+    let Some((stored, at)) = held::<User>(state, &key) else {
         writes.push(put(key, &fresh, None));
         report.taken.push(title);
-        if known.is_none() || *is_disabled {
+        if valid_hash.is_none() || *is_disabled {
             report.disabled.push(format!("user {name}"));
         }
         return;
     };
     let now = clock::unix_ms();
-    let has = |hash: &String| here.credentials.iter().any(|it| it.counts(now) && it.hash == *hash);
-    let is_other_password = known.is_some_and(|hash| !has(hash));
+    let has =
+        |hash: &String| stored.credentials.iter().any(|it| it.counts(now) && it.hash == *hash);
+    let is_other_password = valid_hash.is_some_and(|hash| !has(hash));
     let differences: Vec<_> = [
         (is_other_password, "password"),
-        (here.roles != *roles, "roles"),
-        (here.is_admin != *is_admin, "administrator"),
-        // Without a password it was let in by who gave it one here.
-        (known.is_some() && here.is_disabled != *is_disabled, "disabled"),
+        (stored.roles != *roles, "roles"),
+        (stored.is_admin != *is_admin, "administrator"),
+        // A user imported without a password may have been given one and enabled since.
+        (valid_hash.is_some() && stored.is_disabled != *is_disabled, "disabled"),
     ]
     .into_iter()
     .filter_map(|(differs, what)| differs.then_some(what))
@@ -239,15 +245,15 @@ fn plan_user(
         return;
     }
     let mut line = format!("{title}: {}", differences.join(", "));
-    let is_locked_out = !is_admin || *is_disabled && known.is_some();
-    let goes = here.is_admin && !here.is_disabled && is_locked_out;
-    if goes && *admins <= 1 {
-        line.push_str(" (stays: the last administrator)");
+    let is_locked_out = !is_admin || *is_disabled && valid_hash.is_some();
+    let removes_admin = stored.is_admin && !stored.is_disabled && is_locked_out;
+    if removes_admin && *admins <= 1 {
+        line.push_str(" (not replaced: this is the last administrator)");
     } else if replace {
-        *admins -= usize::from(goes);
+        *admins -= usize::from(removes_admin);
         let user = User {
-            credentials: if is_other_password { fresh.credentials } else { here.credentials },
-            is_disabled: if known.is_some() { *is_disabled } else { here.is_disabled },
+            credentials: if is_other_password { fresh.credentials } else { stored.credentials },
+            is_disabled: if valid_hash.is_some() { *is_disabled } else { stored.is_disabled },
             ..fresh
         };
         writes.push(put(key, &user, Some(at)));

@@ -1,29 +1,41 @@
-//! What is said of a content beside it.
+//! The metadata of a configuration, and the `about.toml` file that stores it in a directory.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Error, Result};
+use quorate_core::content::ContentType;
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::config::Live;
 use super::name::Name;
+use super::saved;
 use crate::archive::Item;
 
-/// What is said of a content. What is absent stays as it is.
+/// The name of the metadata file at the root of a directory.
+pub(super) const ABOUT_FILE: &str = "about.toml";
+
+/// The metadata of a configuration. In a publish, a field that is `None` keeps its stored value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct About {
     #[serde(rename = "type")]
     pub(crate) content_type: Option<String>,
     pub(crate) description: Option<String>,
+    /// Separated by commas.
+    #[serde(default, deserialize_with = "deserialize_tags")]
     pub(crate) tags: Option<String>,
     pub(crate) app: Option<String>,
     pub(crate) r#use: Option<String>,
     pub(crate) effect: Option<String>,
     pub(crate) schema: Option<String>,
-    /// Without it an encrypted content cannot be read.
+    /// The key that clients need to decrypt the content.
     pub(crate) encrypted_data_key: Option<String>,
 }
 
 impl About {
-    /// All of it by what routes call it: a publish, and the answer that shows a configuration.
+    /// Returns each field with its name in a publish request and its name in a read response.
     pub(in crate::administer) const fn said(
         &self,
     ) -> [(&Option<String>, &'static str, &'static str); 8] {
@@ -39,36 +51,102 @@ impl About {
         ]
     }
 
-    /// What is said of one that is live, but for what its name says.
+    /// Returns the metadata of a stored configuration. Omits a type that the data ID implies.
     pub(in crate::administer) fn of(live: &Live, name: &Name) -> Self {
-        let said = |key| live.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
+        let field = |key| live.text(key).filter(|text| !text.is_empty()).map(str::to_owned);
         Self {
-            content_type: said("type").filter(|it| it != type_of(&name.name)),
-            description: said("desc"),
-            tags: said("configTags"),
-            app: said("appName"),
-            r#use: said("use"),
-            effect: said("effect"),
-            schema: said("schema"),
-            encrypted_data_key: said("encryptedDataKey"),
+            content_type: field("type").filter(|it| it != type_of(&name.name)),
+            description: field("desc"),
+            tags: field("configTags"),
+            app: field("appName"),
+            r#use: field("use"),
+            effect: field("effect"),
+            schema: field("schema"),
+            encrypted_data_key: field("encryptedDataKey"),
         }
     }
 
-    /// The same of one in an archive.
-    pub(super) fn of_archived(item: Item) -> Self {
-        let said = |text: String| Some(text).filter(|text| !text.is_empty());
+    /// Returns the metadata of an archive entry.
+    pub(super) fn from_archive(item: Item) -> Self {
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
-            content_type: said(item.kind).filter(|it| it != type_of(&item.data_id)),
-            description: said(item.description),
+            content_type: Some(ContentType::parse_or_text(&item.kind).as_str().to_owned()),
+            description: non_empty(item.description),
             tags: item.tags,
             app: item.app,
-            encrypted_data_key: said(item.encrypted_data_key),
+            encrypted_data_key: non_empty(item.encrypted_data_key),
             ..Self::default()
         }
     }
 }
 
-/// The types that a name's end tells.
+/// Accepts both `"db,eu"` and `["db", "eu"]`.
+fn deserialize_tags<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a string or an array of strings")]
+    enum Tags {
+        Joined(String),
+        List(Vec<String>),
+    }
+    match Option::<Tags>::deserialize(deserializer)? {
+        None => Ok(None),
+        Some(Tags::Joined(tags)) => Ok(Some(tags)),
+        Some(Tags::List(tags)) => match tags.iter().find(|tag| tag.contains(',')) {
+            Some(tag) => Err(de::Error::custom(format!(
+                "the tag {tag:?} contains a comma; list each tag separately"
+            ))),
+            None => Ok(Some(tags.join(","))),
+        },
+    }
+}
+
+/// The sections of [`ABOUT_FILE`], keyed by the relative path of the file that each describes.
+#[derive(Debug, Default)]
+pub(super) struct AboutFile(BTreeMap<String, About>);
+
+impl AboutFile {
+    /// Reads the file in `directory`. A missing file has no sections.
+    pub(super) fn read(directory: &Path) -> Result<Self> {
+        let path = directory.join(ABOUT_FILE);
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let text = saved::read(&path, None).map_err(Error::msg)?;
+        toml::from_str(&text).map(Self).with_context(|| format!("invalid {}", path.display()))
+    }
+
+    /// Writes the file in `directory`, unless it would be new and empty.
+    pub(super) fn write(&self, directory: &Path) -> Result<()> {
+        let path = directory.join(ABOUT_FILE);
+        if self.0.is_empty() && !path.exists() {
+            return Ok(());
+        }
+        fs::write(&path, toml::to_string(&self.0)?)
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Replaces the section of a configuration. Empty metadata removes the section.
+    pub(super) fn set(&mut self, name: &Name, about: About) {
+        if about == About::default() {
+            self.0.remove(&name.to_string());
+        } else {
+            self.0.insert(name.to_string(), about);
+        }
+    }
+
+    /// Removes the section of a file and returns it.
+    pub(super) fn take(&mut self, path: &str) -> About {
+        self.0.remove(path).unwrap_or_default()
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+}
+
+/// Returns the content type that the extension of a data ID implies.
 pub(super) fn type_of(name: &str) -> &'static str {
     match name.rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase()).as_deref() {
         Some("yaml" | "yml") => "yaml",

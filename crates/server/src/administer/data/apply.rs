@@ -1,261 +1,368 @@
-//! `quorate apply` and `quorate config import`: what a folder has is what shall be there.
+//! `quorate apply` and `quorate config import`: compare the input with the server and publish the
+//! differences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::PathBuf;
 
+use anyhow::{Context as _, Error, Result, bail, ensure};
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::about::About;
 use super::config::{is_same, publish};
 use super::difference::difference;
-use super::exports::{self, DefaultNames};
+use super::exports::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::folder::{Folder, can_be_file};
 use super::name::Name;
-use super::{Desk, PUBLIC, Printout, check_content, saved};
+use super::transfer::counted;
+use super::transfer::input::{Config, Input, Layout};
+use super::{Desk, PUBLIC, Printout, saved};
 use crate::access::rules::RULES_GROUP;
-use crate::administer::show::{complain, text};
+use crate::administer::show::{complain, harmless, text};
 use crate::text::pairs::encoded;
 
-/// Most changes that are made at once.
-const MOST: usize = 1000;
+/// Maximum number of changes in one atomic write.
+const MAX_CHANGES: usize = 1000;
 
-/// Contents of one part, in bytes, where there may be several: far below what one request may have.
-const PART_BYTES: usize = 16 << 20;
+/// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
+const MAX_BATCH_BYTES: usize = 16 << 20;
 
-/// Changes that are made together.
-pub(in crate::administer) fn parts(changes: &[Value], is_whole: bool) -> Vec<&[Value]> {
+/// Splits changes into batches that each fit in one request. An atomic list is never split.
+pub(in crate::administer) fn parts(changes: &[Value], is_atomic: bool) -> Vec<&[Value]> {
     let mut parts = Vec::new();
-    let (mut begun, mut bytes) = (0, 0);
+    let (mut start, mut bytes) = (0, 0);
     for (at, change) in changes.iter().enumerate() {
         let size = change["publish"]["content"].as_str().map_or(0, str::len);
-        if !is_whole && at > begun && (at - begun == MOST || bytes + size > PART_BYTES) {
-            parts.extend(changes.get(begun..at));
-            (begun, bytes) = (at, 0);
+        if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
+        {
+            parts.extend(changes.get(start..at));
+            (start, bytes) = (at, 0);
         }
         bytes += size;
     }
-    parts.extend(changes.get(begun..).filter(|rest| !rest.is_empty()));
+    parts.extend(changes.get(start..).filter(|rest| !rest.is_empty()));
     parts
 }
 
-/// A folder, or what another store has written, and what may be done for it.
+/// The arguments of `quorate apply` or `quorate config import`.
 #[derive(Debug, Clone)]
 pub(crate) struct ApplyTask {
-    pub(crate) folder: PathBuf,
+    /// A directory or a file.
+    pub(crate) path: PathBuf,
     pub(crate) encoding: Option<String>,
-    /// How the keys of other stores are called here; `None`: only folders are taken.
-    pub(crate) naming: Option<DefaultNames>,
-    /// What is there and differs is changed.
-    pub(crate) replaces: bool,
-    /// What is there and no file is removed, in the namespaces that the folder has.
-    pub(crate) prunes: bool,
-    /// All or nothing; else as many at a time as can be.
-    pub(crate) is_whole: bool,
+    pub(crate) names: DefaultNames,
+    pub(crate) mode: Mode,
     pub(crate) is_dry_run: bool,
 }
 
-/// What is to be done.
+/// The command, with the flags that only it has.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Mode {
+    /// Makes all changes atomically. A single file is the content of one configuration.
+    Apply { prune: bool },
+    /// Makes the changes in batches. A single file is an export.
+    Import { format: Option<FileFormat>, overwrite: bool, skip_invalid: bool },
+}
+
+/// The changes to make, and their description.
 #[derive(Default)]
 struct Plan {
     changes: Vec<Value>,
-    /// For people.
+    /// The text output.
     text: String,
-    /// For scripts: names by what is done with them.
-    names: BTreeMap<&'static str, Vec<String>>,
-    /// A node did not say who listens there. Each question would wait for it.
-    has_silent: bool,
-    /// What would be refused, and why.
-    refused: Vec<String>,
+    /// The `--json` output: entries by outcome.
+    outcomes: BTreeMap<&'static str, Vec<String>>,
+    /// Whether a node failed to report its listeners. Every further query would wait for that node.
+    has_unreachable_node: bool,
 }
 
 impl Plan {
-    fn add(&mut self, (sign, verb): (char, &'static str), name: &Name, more: &str) {
-        self.text.push_str(&format!("{sign} {name}{more}\n"));
-        self.names.entry(verb).or_default().push(name.to_string());
+    fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
+        self.text.extend([harmless(line).as_str(), "\n"]);
+        self.outcomes.entry(outcome).or_default().push(entry.to_string());
     }
 
-    /// The same with what differs, and for how many clients.
-    async fn show(
+    /// Records a change with its diff and the number of listening clients.
+    async fn record_diff(
         &mut self,
         desk: &Desk,
-        change: (char, &'static str),
         name: &Name,
-        (before, after): (&str, &str),
-    ) -> Result<(), String> {
+        before: Option<&str>,
+        after: Option<&str>,
+    ) -> Result<()> {
         let mut clients = 0;
-        if !self.has_silent {
-            let answer = desk.listeners(name).await?;
-            clients = answer["total"].as_u64().unwrap_or_default();
-            self.has_silent = answer["silentNodes"].as_u64().is_some_and(|count| count > 0);
+        if !self.has_unreachable_node {
+            let response = desk.listeners(name).await.map_err(Error::msg)?;
+            clients = response["total"].as_u64().unwrap_or_default();
+            self.has_unreachable_node = response["silentNodes"].as_u64().is_some_and(|it| it > 0);
         }
-        let listen = match clients {
+        let listeners = match clients {
             0 => String::new(),
-            1 => ", to which 1 client listens".to_owned(),
-            _ => format!(", to which {clients} clients listen"),
+            1 => " (1 listener)".to_owned(),
+            _ => format!(" ({clients} listeners)"),
         };
-        self.add(change, name, &listen);
-        self.text.push_str(&difference(("there", before), ("in the folder", after)));
+        let (sign, outcome) = match (before, after) {
+            (None, _) => ('+', "created"),
+            (Some(_), Some(_)) => ('~', "changed"),
+            (Some(_), None) => ('-', "removed"),
+        };
+        self.record(outcome, name, &format!("{sign} {name}{listeners}"));
+        let [before, after] = [before, after].map(Option::unwrap_or_default);
+        self.text.push_str(&difference(("server", before), ("local", after)));
+        Ok(())
+    }
+
+    /// Deletes the configurations in `unmatched`, which have no file in the input.
+    async fn prune(
+        &mut self,
+        desk: &Desk,
+        input: &Input,
+        unmatched: BTreeMap<Name, Value>,
+    ) -> Result<()> {
+        let ignored: BTreeSet<_> =
+            input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
+        for (name, row) in unmatched {
+            // Validation rules are not application data, so they need not be in the directory.
+            if !can_be_file(&name) || name.group == RULES_GROUP {
+                continue;
+            }
+            // The file may be misplaced rather than deleted.
+            if ignored.contains(name.name.as_str()) {
+                let line = format!("! {name} not deleted: an ignored file has the same name");
+                self.record("kept", &name, &line);
+                continue;
+            }
+            let live = desk.live(&name).await.map_err(Error::msg)?;
+            self.record_diff(desk, &name, Some(live.content().unwrap_or_default()), None).await?;
+            self.changes.push(json!({"remove": {"namespace": name.namespace, "group": name.group,
+                "dataId": name.name, "expectedMd5": row["md5"]}}));
+        }
+        Ok(())
+    }
+
+    fn report(&self, desk: &Desk, revisions: &[Value]) -> Printout {
+        let rejected = self.outcomes.get("refused");
+        let healthy = rejected.is_none();
+        if desk.is_json {
+            let mut report = json!(self.outcomes);
+            report["revisions"] = json!(revisions);
+            return Printout { healthy, text: format!("{report:#}\n") };
+        }
+        let changes = counted(self.changes.len(), "change");
+        let summary = match (rejected, revisions) {
+            _ if self.changes.is_empty() => "no changes".to_owned(),
+            (Some(rejected), _) => {
+                harmless(&format!("the server would reject:\n  {}", rejected.join("\n  ")))
+            }
+            (None, []) => format!("{changes} would be made"),
+            (None, [revision]) => format!(
+                "made {changes} at revision {revision}; to undo, run: quorate config rollback \
+                 --revision {revision}"
+            ),
+            (None, _) => format!("made {changes} at revisions {}", joined(revisions)),
+        };
+        let warning = if self.has_unreachable_node {
+            "listener counts are incomplete because a node is unreachable\n"
+        } else {
+            ""
+        };
+        Printout { healthy, text: format!("{}{warning}{summary}\n", self.text) }
+    }
+}
+
+fn joined(revisions: &[Value]) -> String {
+    revisions.iter().map(Value::to_string).collect::<Vec<_>>().join(", ")
+}
+
+impl ApplyTask {
+    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout> {
+        let mut input = self.read(desk.namespace.as_deref())?;
+        self.check_flags(desk, &mut input)?;
+        for note in &input.notes {
+            complain(note);
+        }
+        input.validate(desk).await?;
+        self.check_invalid(&input)?;
+        let plan = self.plan(desk, &input).await?;
+        let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, Mode::Apply { .. }));
+        ensure!(
+            !is_atomic || count <= MAX_CHANGES,
+            "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
+             namespace at a time with --namespace, or use `quorate config import --overwrite`"
+        );
+        let mut revisions = Vec::new();
+        if !self.is_dry_run {
+            for batch in parts(&plan.changes, is_atomic) {
+                match desk.change(batch, false).await {
+                    Ok(mut response) => revisions.push(response["revision"].take()),
+                    Err(error) if revisions.is_empty() => bail!("{error}"),
+                    Err(error) => bail!(
+                        "{error}; earlier batches were committed at revisions {}",
+                        joined(&revisions)
+                    ),
+                }
+            }
+        }
+        Ok(plan.report(desk, &revisions))
+    }
+
+    fn read(&self, namespace: Option<&str>) -> Result<Input> {
+        let (path, encoding, names) = (self.path.as_path(), self.encoding.as_deref(), &self.names);
+        let shown = path.display();
+        let metadata = fs::metadata(path).with_context(|| format!("cannot read {shown}"))?;
+        let folder = Folder { path, encoding, namespace, group: names.group() };
+        match self.mode {
+            Mode::Apply { .. } if metadata.is_dir() => folder.read(),
+            Mode::Apply { .. } if has_extension(path, "zip") => {
+                bail!("cannot apply a ZIP archive; run `quorate config import {shown}`")
+            }
+            Mode::Apply { .. } => folder.read_file(),
+            Mode::Import { format, .. } if metadata.is_dir() => {
+                ensure!(
+                    format.is_none() && names.prefix.is_empty(),
+                    "--format and --prefix apply only to files, but {shown} is a directory"
+                );
+                folder.read()
+            }
+            Mode::Import { format, .. } => {
+                let namespace = namespace.unwrap_or(PUBLIC);
+                ExportFile { path, format, encoding, namespace, names }.read()
+            }
+        }
+    }
+
+    /// Rejects `--prune` unless the input and the flags state exactly what it may delete.
+    fn check_flags(&self, desk: &Desk, input: &mut Input) -> Result<()> {
+        let prune = matches!(self.mode, Mode::Apply { prune: true });
+        let (path, has_group) = (self.path.display(), self.names.group.is_some());
+        match input.layout {
+            Layout::File => ensure!(!prune, "--prune requires a directory, but {path} is a file"),
+            Layout::Flat => ensure!(
+                !prune || has_group && desk.namespace.is_some(),
+                "{path} is a flat directory, so --prune requires --namespace and --group to select \
+                 the group to prune"
+            ),
+            Layout::Tree if has_group => {
+                ensure!(
+                    !prune,
+                    "cannot limit --prune to one group, because {path} has the layout \
+                     NAMESPACE/GROUP/DATA-ID. Remove --group, or apply the group's directory"
+                );
+                input.notes.push(format!("--group has no effect: {path} has group directories"));
+            }
+            Layout::Tree | Layout::Export => {}
+        }
+        Ok(())
+    }
+
+    /// Fails with a list of all invalid entries, unless `--skip-invalid` leaves something to import.
+    fn check_invalid(&self, input: &Input) -> Result<()> {
+        let advice = match self.mode {
+            _ if input.invalid.is_empty() => return Ok(()),
+            _ if input.configs.is_empty() => "",
+            Mode::Import { skip_invalid: true, .. } => return Ok(()),
+            Mode::Import { .. } => " Pass --skip-invalid to import the valid entries.",
+            Mode::Apply { .. } => "",
+        };
+        bail!(
+            "found {} in {}:\n  {}\nNothing was changed.{advice}",
+            counted(input.invalid.len(), "problem"),
+            self.path.display(),
+            input.invalid.join("\n  ")
+        )
+    }
+
+    async fn plan(&self, desk: &Desk, input: &Input) -> Result<Plan> {
+        let mut plan = Plan::default();
+        for path in &input.ignored {
+            plan.record("ignored", path, &format!("! ignored {path}"));
+        }
+        for name in &input.empty {
+            plan.record("empty", name, &format!("! skipped {name}: the value is empty"));
+        }
+        for problem in &input.invalid {
+            plan.record("invalid", problem, &format!("! skipped {problem}"));
+        }
+        let prune = matches!(self.mode, Mode::Apply { prune: true });
+        let mut rows = BTreeMap::new();
+        for namespace in &input.namespaces {
+            // The name of a namespace whose entries were all skipped may be invalid.
+            if !prune && !input.configs.keys().any(|name| name.namespace == *namespace) {
+                continue;
+            }
+            let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
+            for row in desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
+                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
+                rows.insert(Name::new(namespace, &group, &data_id), row);
+            }
+        }
+        for (name, config) in &input.configs {
+            let content = content_for(&input.layout, config, None);
+            if !rows.remove(name).is_some_and(|row| has(&row, &content, &config.about)) {
+                self.plan_publish(desk, &mut plan, &input.layout, (name, config)).await?;
+            }
+        }
+        if prune {
+            rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());
+            plan.prune(desk, input, rows).await?;
+        }
+        Ok(plan)
+    }
+
+    async fn plan_publish(
+        &self,
+        desk: &Desk,
+        plan: &mut Plan,
+        layout: &Layout,
+        (name, config): (&Name, &Config),
+    ) -> Result<()> {
+        let live = desk.live(name).await.map_err(Error::msg)?;
+        let content = content_for(layout, config, live.content());
+        if is_same(&content, &config.about, &live) {
+            return Ok(());
+        }
+        match (self.mode, live.content()) {
+            (Mode::Import { overwrite: false, .. }, Some(_)) => {
+                let line = format!("! {name} exists and differs; pass --overwrite to replace it");
+                plan.record("kept", name, &line);
+                return Ok(());
+            }
+            // An import can create thousands of configurations, so it omits their diffs.
+            (Mode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
+            (_, before) => plan.record_diff(desk, name, before, Some(&content)).await?,
+        }
+        let change = publish(name, &content, &config.about, &live);
+        let content_type = text(&change["publish"]["type"]);
+        if let Some(error) = desk.mistake(&content_type, &content).await.map_err(Error::msg)? {
+            complain(&format!("{name}: {error}"));
+        }
+        if self.is_dry_run
+            && let Some(reason) = desk.refusal(&change).await.map_err(Error::msg)?
+        {
+            plan.outcomes.entry("refused").or_default().push(format!("{name}: {reason}"));
+        }
+        plan.changes.push(change);
         Ok(())
     }
 }
 
-impl ApplyTask {
-    pub(super) async fn perform(self, desk: &Desk) -> Result<Printout, String> {
-        let plan = self.plan(desk).await?;
-        let count = plan.changes.len();
-        if self.is_whole && count > MOST {
-            return Err(format!(
-                "{count} changes, and at most {MOST} can be made at once: take one namespace after the other"
-            ));
-        }
-        let mut revisions = Vec::new();
-        if !self.is_dry_run {
-            for changes in parts(&plan.changes, self.is_whole) {
-                let done = desk.change(changes, false).await;
-                let before = || match revisions.len() {
-                    0 => String::new(),
-                    _ => format!("; made before that: revisions {}", json!(revisions)),
-                };
-                let mut done = done.map_err(|why| format!("{why}{}", before()))?;
-                revisions.push(done["revision"].take());
-            }
-        }
-        let healthy = plan.refused.is_empty();
-        if desk.is_json {
-            let mut all = json!(plan.names);
-            all["revisions"] = json!(revisions);
-            if !healthy {
-                all["refused"] = json!(plan.refused);
-            }
-            return Ok(Printout { healthy, text: format!("{all:#}\n") });
-        }
-        let end = match &revisions[..] {
-            _ if count == 0 && plan.names.contains_key("kept") => "nothing else is new".to_owned(),
-            _ if count == 0 => "all is as the folder has it".to_owned(),
-            [] if !healthy => format!("would be refused:\n  {}", plan.refused.join("\n  ")),
-            [] => format!("{count} changes would be made"),
-            [revision] => format!(
-                "{count} changes at revision {revision}; undo them with quorate config rollback --revision {revision}"
-            ),
-            _ => format!("{count} changes"),
-        };
-        let silent = if plan.has_silent {
-            "a node does not answer: not all clients that listen are counted\n"
-        } else {
-            ""
-        };
-        Ok(Printout { healthy, text: format!("{}{silent}{end}\n", plan.text) })
-    }
-
-    /// What is to be there, of one namespace where one is chosen.
-    fn read(&self, chosen: Option<&str>) -> Result<Folder, String> {
-        let encoding = self.encoding.as_deref();
-        if let Some(naming) = self.naming.as_ref().filter(|_| self.folder.is_file()) {
-            return exports::read(&self.folder, chosen.unwrap_or(PUBLIC), naming, encoding);
-        }
-        let mut folder = Folder::read(&self.folder, encoding)?;
-        let Some(chosen) = chosen else { return Ok(folder) };
-        let all: Vec<_> = folder.namespaces.iter().cloned().collect();
-        folder.namespaces.retain(|namespace| namespace == chosen);
-        folder.files.retain(|name, _| name.namespace == chosen);
-        if folder.namespaces.is_empty() {
-            let (shown, all) = (self.folder.display(), all.join(", "));
-            return Err(format!(
-                "{shown} has nothing for the namespace {chosen}, which was chosen: its folders are {all}"
-            ));
-        }
-        Ok(folder)
-    }
-
-    async fn plan(&self, desk: &Desk) -> Result<Plan, String> {
-        // What a server has written is right to the byte; what an editor has saved may have other line ends.
-        let is_exact = self.naming.is_some() && self.folder.is_file();
-        let ended = |content: &str, live: Option<&str>| {
-            if is_exact { content.to_owned() } else { saved::with_line_ends(content, live) }
-        };
-        let mut folder = self.read(desk.namespace.as_deref())?;
-        let mut plan = Plan::default();
-        if is_exact {
-            // Keys of other stores may have no value.
-            folder.files.retain(|name, (content, _)| {
-                let checked = check_content(name, content);
-                if checked.is_err() {
-                    plan.add(('!', "empty"), name, " has no value, and is left out");
-                }
-                checked.is_ok()
-            });
-        }
-        let wrong = folder.files.iter().filter_map(|(name, (content, _))| {
-            name.check().and_then(|()| check_content(name, content)).err()
-        });
-        let wrong: Vec<_> = wrong.collect();
-        if !wrong.is_empty() {
-            return Err(wrong.join("\n"));
-        }
-        let mut there = BTreeMap::new();
-        for namespace in &folder.namespaces {
-            let path = format!("/quorate/v1/configs?namespace={}&", encoded(namespace));
-            for row in desk.rows(&path, "configs", usize::MAX).await?.0 {
-                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                there.insert(Name::new(namespace, &group, &data_id), row);
-            }
-        }
-        for (name, (content, about)) in &folder.files {
-            let plain = ended(content, None);
-            if there.remove(name).is_some_and(|row| has(&row, &plain, about)) {
-                continue;
-            }
-            let live = desk.live(name).await?;
-            let content = ended(content, live.content());
-            if is_same(&content, about, &live) {
-                continue;
-            }
-            match live.content() {
-                Some(_) if !self.replaces => {
-                    plan.add(('!', "kept"), name, " is there and differs: --overwrite changes it");
-                    continue;
-                }
-                // There may be thousands, and nobody asked for all of them to be as they are there.
-                None if self.naming.is_some() => plan.add(('+', "created"), name, ""),
-                None => plan.show(desk, ('+', "created"), name, ("", &content)).await?,
-                Some(before) => {
-                    plan.show(desk, ('~', "changed"), name, (before, &content)).await?;
-                }
-            }
-            let change = publish(name, &content, about, &live);
-            let content_type = text(&change["publish"]["type"]);
-            if let Some(mistake) = desk.mistake(&content_type, &content).await? {
-                complain(&format!("{name}: {mistake}"));
-            }
-            if self.is_dry_run
-                && let Some(why) = desk.refusal(&change).await?
-            {
-                plan.refused.push(format!("{name}: {why}"));
-            }
-            plan.changes.push(change);
-        }
-        if self.prunes {
-            // The rules of a namespace are no part of what applications have.
-            let is_meant = |name: &Name| can_be_file(name) && name.group != RULES_GROUP;
-            for (name, row) in there.into_iter().filter(|(name, _)| is_meant(name)) {
-                let live = desk.live(&name).await?;
-                let before = live.content().unwrap_or_default();
-                plan.show(desk, ('-', "removed"), &name, (before, "")).await?;
-                plan.changes
-                    .push(json!({"remove": {"namespace": name.namespace, "group": name.group,
-                    "dataId": name.name, "expectedMd5": row["md5"]}}));
-            }
-        }
-        Ok(plan)
+/// Returns the content to publish. A file gets the line endings of the stored content, because
+/// editors and Git convert line endings.
+fn content_for(layout: &Layout, config: &Config, stored: Option<&str>) -> String {
+    if *layout == Layout::Export {
+        config.content.clone()
+    } else {
+        saved::with_line_ends(&config.content, stored)
     }
 }
 
-/// Whether a row of a list tells that nothing is to be done. It has not all that can be said.
+/// Returns whether a row of the configuration list proves that a publish would change nothing. Rows
+/// omit some metadata, so `false` is inconclusive.
 pub(in crate::administer) fn has(row: &Value, content: &str, about: &About) -> bool {
     row["md5"] == Md5::of(content.as_bytes()).to_string()
-        && about.said().iter().all(|(said, key, _)| {
-            said.as_deref().is_none_or(|said| row[*key].as_str() == Some(said))
+        && about.said().iter().all(|(value, key, _)| {
+            value.as_deref().is_none_or(|value| row[*key].as_str() == Some(value))
         })
 }
 
@@ -264,17 +371,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_folders_are_imported_in_parts() {
-        let of = |sizes: &[usize]| -> Vec<Value> {
+    fn parts_respect_count_and_size_limits() {
+        let changes = |sizes: &[usize]| -> Vec<Value> {
             let change = |size: &usize| json!({"publish": {"content": "x".repeat(*size)}});
             sizes.iter().map(change).collect()
         };
         let lengths = |sizes: &[usize], is_whole| {
-            parts(&of(sizes), is_whole).iter().map(|part| part.len()).collect::<Vec<_>>()
+            parts(&changes(sizes), is_whole).iter().map(|part| part.len()).collect::<Vec<_>>()
         };
         assert_eq!(lengths(&[1; 2500], false), [1000, 1000, 500]);
-        assert_eq!(lengths(&[PART_BYTES, 1, PART_BYTES - 1, 1], false), [1, 2, 1]);
-        assert_eq!(lengths(&[PART_BYTES, 1], true), [2]);
+        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1, MAX_BATCH_BYTES - 1, 1], false), [1, 2, 1]);
+        assert_eq!(lengths(&[MAX_BATCH_BYTES, 1], true), [2]);
         assert!(lengths(&[], false).is_empty());
     }
 }

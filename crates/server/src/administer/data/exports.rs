@@ -1,203 +1,388 @@
-//! Files that other stores write of what they have → configurations: the archive of a Nacos console, keys and values
-//! of Consul or etcd, lines `key=value`.
+//! Reads a file that another system exported: a Nacos ZIP archive, the keys and values of Apollo,
+//! Consul or etcd, or a Java properties file.
+
+mod json;
+mod properties;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
-use serde::Deserialize;
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use encoding_rs::{Encoding, UTF_8};
 
-use super::about::About;
-use super::folder::Folder;
+use self::json::{JsonError, Store};
+use super::about::{About, type_of};
+use super::folder::is_project_file;
 use super::name::{GROUP, Name};
-use super::saved;
-use crate::archive::{self, Archive, Unrecognized};
+use super::transfer::input::{Config, Input};
+use crate::archive::{self, Unrecognized};
+use crate::parameters::is_longer;
 use crate::text::base64;
 
-/// Where names come from that the file does not say.
+/// Maximum size of an export file, in bytes.
+pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;
+/// Maximum size of the contents of an archive after decompression, in bytes.
+const MAX_UNPACKED_BYTES: usize = 512 << 20;
+/// Maximum number of entries in a key-value export.
+const MAX_KEYS: usize = 200_000;
+/// The server's limit for a description, in UTF-16 code units.
+const MAX_DESCRIPTION_UNITS: usize = 128;
+
+/// Supplies the parts of a configuration's name that the input does not contain.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DefaultNames {
-    /// Keys of others begin with it, and names have it not.
+    /// Selects the keys below this path, and is removed from them. Empty selects all keys.
     pub(crate) prefix: String,
-    /// Of keys without a part before their last one.
+    /// The group for keys without a `/`, and for the files of a flat directory.
     pub(crate) group: Option<String>,
 }
 
-/// A pair as Consul and etcd write it: the latter also has its key in Base64.
-#[derive(Deserialize)]
-struct ExportedPair {
+impl DefaultNames {
+    pub(super) fn group(&self) -> &str {
+        self.group.as_deref().unwrap_or(GROUP)
+    }
+}
+
+/// The format of an export file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileFormat {
+    Zip,
+    Apollo,
+    Consul,
+    Etcd,
+    Properties,
+}
+
+/// An export file and the options for reading it.
+pub(super) struct ExportFile<'a> {
+    pub(super) path: &'a Path,
+    /// `None` detects the format.
+    pub(super) format: Option<FileFormat>,
+    pub(super) encoding: Option<&'a str>,
+    pub(super) namespace: &'a str,
+    pub(super) names: &'a DefaultNames,
+}
+
+/// A key of another system and its value.
+struct Pair {
     key: String,
-    #[serde(default)]
+    /// The position in the file, such as `line 3`.
+    position: String,
+    /// `None` if the value does not decode to text.
     value: Option<String>,
+    description: Option<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum ExportedPairs {
-    /// `consul kv export`
-    Consul(Vec<ExportedPair>),
-    /// `etcdctl get -w json`
-    Etcd { kvs: Vec<ExportedPair> },
-}
+impl ExportFile<'_> {
+    /// Reads the file. Problems with single entries are collected in [`Input::invalid`].
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, too large, malformed or not an export.
+    pub(super) fn read(&self) -> Result<Input> {
+        let input = read_bytes(self.path).and_then(|bytes| self.parse(&bytes));
+        input.with_context(|| format!("cannot import {}", self.path.display()))
+    }
 
-/// Reads one file.
-///
-/// # Errors
-/// Says what it is not, and what can be read.
-pub(super) fn read(
-    path: &Path,
-    namespace: &str,
-    naming: &DefaultNames,
-    encoding: Option<&str>,
-) -> Result<Folder, String> {
-    let shown = path.display();
-    let bytes = fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-    let files = if bytes.starts_with(b"PK") {
-        of_archive(&bytes, namespace).map_err(|why| format!("{shown}: {why}"))?
-    } else {
-        let text = saved::read(path, encoding)?;
-        let pairs = pairs(&text).map_err(|why| format!("{shown}: {why}"))?;
-        named(pairs, namespace, naming).map_err(|why| format!("{shown}: {why}"))?
-    };
-    Ok(Folder { files, namespaces: [namespace.to_owned()].into() })
-}
-
-type ExportedFiles = BTreeMap<Name, (String, About)>;
-
-fn of_archive(bytes: &[u8], namespace: &str) -> Result<ExportedFiles, String> {
-    let Archive { items, unrecognized } =
-        archive::read(bytes, &mut |_| true).map_err(|error| error.to_string())?;
-    let wrong = unrecognized.first().map(|it| match it {
-        Unrecognized::NotInMetadata(name) => format!("{name} is not described in the archive"),
-        Unrecognized::NotInFile(name) => {
-            format!("{name} is described in the archive, and not there")
+    fn parse(&self, bytes: &[u8]) -> Result<Input> {
+        let is_zip = archive::has_signature(bytes) || has_extension(self.path, "zip");
+        if self.format.map_or(is_zip, |format| format == FileFormat::Zip) {
+            ensure!(self.names.prefix.is_empty(), "--prefix does not apply to a ZIP archive");
+            let mut input = read_archive(bytes, self.namespace)?;
+            if self.names.group.is_some() {
+                input.notes.push("--group has no effect: the archive specifies groups".to_owned());
+            }
+            return Ok(input);
         }
-        Unrecognized::Name(name) => {
-            format!("{name}: files of an archive are at GROUP/DATA-ID, with no folder around them")
+        let text = decode(bytes, self.encoding)?;
+        // The content decides first, because Apollo names its JSON exports *.properties or *.yaml.
+        let (description, pairs) = match self.format {
+            Some(FileFormat::Apollo) => self.json_pairs(&text, Some(Store::Apollo))?,
+            Some(FileFormat::Consul) => self.json_pairs(&text, Some(Store::Consul))?,
+            Some(FileFormat::Etcd) => self.json_pairs(&text, Some(Store::Etcd))?,
+            None if text.trim_start().starts_with(['[', '{']) => self.json_pairs(&text, None)?,
+            None | Some(FileFormat::Properties | FileFormat::Zip) => {
+                ("Java properties", self.property_pairs(&text)?)
+            }
+        };
+        ensure!(
+            pairs.len() <= MAX_KEYS,
+            "the file has more than {MAX_KEYS} entries; split it into smaller files"
+        );
+        let mut input = self.convert(pairs)?;
+        if self.format.is_none() {
+            let path = self.path.display();
+            let note = format!("reading {path} as {description}, one configuration per key");
+            input.notes.insert(0, note);
         }
-    });
-    if let Some(wrong) = wrong {
-        return Err(wrong);
+        Ok(input)
     }
-    if items.is_empty() {
-        return Err("it is no archive of a console, or an empty one".to_owned());
-    }
-    let read = |item: archive::Item| {
-        let name = Name::new(namespace, &item.group, &item.data_id);
-        // Nothing is lost: what is no UTF-8 was refused by its name.
-        (name, (String::from_utf8_lossy(&item.content).into_owned(), About::of_archived(item)))
-    };
-    Ok(items.into_iter().map(read).collect())
-}
 
-/// Keys with their values.
-fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
-    if !text.trim_start().starts_with(['[', '{']) {
-        return lines(text);
+    fn file_name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
-    let read = serde_json::from_str(text).map_err(|error| {
-        format!("{error}: what consul kv export and etcdctl get -w json write can be read")
-    })?;
-    let (pairs, has_plain_keys) = match read {
-        ExportedPairs::Consul(pairs) => (pairs, true),
-        ExportedPairs::Etcd { kvs } => (kvs, false),
-    };
-    let decoded = |key: &str, text: &str| {
-        let bytes = base64::decoded(text);
-        bytes
-            .and_then(|it| String::from_utf8(it).ok())
-            .ok_or_else(|| format!("{key}: this is no text"))
-    };
-    // A key without a value is a folder.
-    let filled = pairs.into_iter().filter(|pair| !pair.key.ends_with('/'));
-    let read = |pair: ExportedPair| {
-        let key = if has_plain_keys { pair.key.clone() } else { decoded(&pair.key, &pair.key)? };
-        let value = decoded(&key, &pair.value.unwrap_or_default())?;
-        Ok((key, value))
-    };
-    filled.map(read).collect()
-}
 
-/// Lines `key=value`. Empty ones and those that begin with `#` say nothing.
-fn lines(text: &str) -> Result<Vec<(String, String)>, String> {
-    let filled = (1..).zip(text.lines()).filter(|(_, line)| {
-        let line = line.trim_start();
-        !line.is_empty() && !line.starts_with('#')
-    });
-    let pair = |(number, line): (usize, &str)| {
-        let (key, value) = line.split_once('=').ok_or_else(|| {
-            format!("line {number} has no =: write key=value, or export with -w json from etcd")
+    fn publish_hint(&self) -> String {
+        let (name, path) = (self.file_name(), self.path.display());
+        format!(
+            "To store the file as one configuration, run `quorate config publish {name} {path}`"
+        )
+    }
+
+    fn json_pairs(&self, text: &str, store: Option<Store>) -> Result<(&'static str, Vec<Pair>)> {
+        let (store, mut entries) = json::parse(text, store).map_err(|error| match error {
+            JsonError::Malformed(_) | JsonError::UnknownObject if store.is_none() => {
+                anyhow!("{error}. {}", self.publish_hint())
+            }
+            JsonError::Malformed(_)
+            | JsonError::UnknownObject
+            | JsonError::Ambiguous
+            | JsonError::Truncated => error.into(),
         })?;
-        Ok((key.trim().to_owned(), value.trim().to_owned()))
-    };
-    filled.map(pair).collect()
-}
+        if let (Store::Apollo, [entry]) = (store, entries.as_mut_slice())
+            && entry.key == "content"
+            && let Some(name) = apollo_file_namespace(&self.file_name())
+        {
+            name.clone_into(&mut entry.key);
+        }
+        let mut pairs = Vec::new();
+        for (number, entry) in (1..).zip(entries) {
+            let value = entry.value.unwrap_or_default();
+            let key = match store {
+                Store::Apollo | Store::Consul => entry.key,
+                Store::Etcd => base64_text(&entry.key).with_context(|| {
+                    format!("the key of entry {number} is not Base64-encoded UTF-8 text")
+                })?,
+            };
+            // Apollo stores comment lines and blank lines as items without a key. Consul and etcd
+            // represent a directory as a key that ends in a slash.
+            if value.is_empty() && (key.is_empty() || key.ends_with('/')) {
+                continue;
+            }
+            pairs.push(Pair {
+                key,
+                position: format!("entry {number}"),
+                value: if store == Store::Apollo { Some(value) } else { base64_text(&value) },
+                description: entry.comment.filter(|comment| !comment.trim().is_empty()),
+            });
+        }
+        let description = match store {
+            Store::Apollo => "an Apollo export",
+            Store::Consul => "a Consul export",
+            Store::Etcd => "an etcd export",
+        };
+        Ok((description, pairs))
+    }
 
-/// What is before the first `/` of a key is the group, and the others that follow become points: no name can have
-/// them.
-fn named(
-    pairs: Vec<(String, String)>,
-    namespace: &str,
-    naming: &DefaultNames,
-) -> Result<ExportedFiles, String> {
-    let mut files = ExportedFiles::new();
-    let prefix = naming.prefix.trim_matches('/');
-    for (key, value) in pairs {
-        let plain = key.trim_start_matches('/');
-        let Some(rest) = plain.strip_prefix(prefix) else { continue };
-        if !prefix.is_empty() && !rest.starts_with('/') {
-            continue;
+    /// Almost any text is a valid properties file, so a file that is not declared as one is accepted
+    /// only if it consists of plain `key=value` lines.
+    fn property_pairs(&self, text: &str) -> Result<Vec<Pair>> {
+        let is_declared = self.format.is_some() || has_extension(self.path, "properties");
+        let file_type = type_of(&self.file_name());
+        ensure!(
+            is_declared || file_type == "text",
+            "this {} file is not a supported export. {}",
+            file_type.to_uppercase(),
+            self.publish_hint()
+        );
+        let mut pairs = Vec::new();
+        for property in properties::parse(text).take(MAX_KEYS + 1) {
+            let property = property?;
+            ensure!(
+                is_declared || property.is_plain,
+                "cannot detect the format: line {} is not a key=value line without backslashes. \
+                 {}. To read it as Java properties, pass --format properties. To export from etcd, \
+                 use `etcdctl get -w json`",
+                property.line,
+                self.publish_hint()
+            );
+            pairs.push(Pair {
+                key: property.key,
+                position: format!("line {}", property.line),
+                value: Some(property.value),
+                description: None,
+            });
+        }
+        Ok(pairs)
+    }
+
+    /// Returns the name for a key, or `None` if the key is outside the prefix. The part before the
+    /// first slash is the group. Later slashes become dots, because data IDs cannot contain slashes.
+    fn name(&self, key: &str) -> Option<Name> {
+        let prefix = self.names.prefix.trim_matches('/');
+        let rest = key.trim_start_matches('/').strip_prefix(prefix)?;
+        if !prefix.is_empty() && !rest.is_empty() && !rest.starts_with('/') {
+            return None;
         }
         let rest = rest.trim_start_matches('/');
-        let default = naming.group.as_deref().unwrap_or(GROUP);
-        let (group, data_id) = rest.split_once('/').unwrap_or((default, rest));
-        let name = Name::new(namespace, group, &data_id.replace('/', "."));
-        if files.insert(name.clone(), (value, About::default())).is_some() {
-            return Err(format!("{key}: another key is called {name}, too"));
+        let (group, data_id) = rest.split_once('/').unwrap_or((self.names.group(), rest));
+        Some(Name::new(self.namespace, group, &data_id.replace('/', ".")))
+    }
+
+    fn convert(&self, pairs: Vec<Pair>) -> Result<Input> {
+        let mut input = Input::exported(self.namespace);
+        let mut by_name: BTreeMap<Name, Vec<Pair>> = BTreeMap::new();
+        let mut unselected = 0;
+        for pair in pairs {
+            match self.name(&pair.key) {
+                Some(name) => by_name.entry(name).or_default().push(pair),
+                None => unselected += 1,
+            }
         }
+        let prefix = &self.names.prefix;
+        match (by_name.is_empty(), unselected) {
+            (true, 0) => bail!("the file contains no keys"),
+            (true, _) => bail!("no key is below the prefix {prefix:?}; check --prefix"),
+            (false, 0) => {}
+            (false, _) => {
+                input.notes.push(format!("keys outside {prefix:?} ignored: {unselected}"))
+            }
+        }
+        for (name, mut pairs) in by_name {
+            pairs.dedup_by(|a, b| a.key == b.key && a.value == b.value);
+            match <[Pair; 1]>::try_from(pairs) {
+                Ok([pair]) => add(&mut input, name, pair),
+                Err(pairs) => input.invalid.push(conflict(&name, &pairs)),
+            }
+        }
+        Ok(input)
     }
-    if files.is_empty() {
-        return Err("it has no key, or none with this --prefix".to_owned());
-    }
-    Ok(files)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read_as(text: &str, naming: &DefaultNames) -> Result<Vec<(String, String)>, String> {
-        let files = named(pairs(text)?, "dev", naming)?;
-        Ok(files.into_iter().map(|(name, (content, _))| (name.to_string(), content)).collect())
+impl Pair {
+    fn source(&self) -> String {
+        format!("key {:?} ({})", self.key, self.position)
     }
+}
 
-    #[test]
-    fn keys_of_other_stores_become_names() {
-        let consul = r#"[{"key":"config/orders/","flags":0,"value":""},
-            {"key":"config/orders/db/url","flags":0,"value":"YQ=="},
-            {"key":"config/b","flags":0,"value":"Yg=="},{"key":"configuration/x","value":"eA=="}]"#;
-        let naming = DefaultNames { prefix: "config/".to_owned(), group: Some("G".to_owned()) };
-        let pair = |name: &str, content: &str| (name.to_owned(), content.to_owned());
-        let want = vec![pair("dev/G/b", "b"), pair("dev/orders/db.url", "a")];
-        assert_eq!(read_as(consul, &naming), Ok(want));
-        let etcd = r#"{"header":{"revision":3},"kvs":[{"key":"L2EvYg==","version":1,"value":"YQ=="}],"count":1}"#;
-        assert_eq!(read_as(etcd, &DefaultNames::default()), Ok(vec![pair("dev/a/b", "a")]));
-        let lines = "# what\r\na/b = x=y\r\n\r\nc=\r\n";
-        let want = vec![pair("dev/DEFAULT_GROUP/c", ""), pair("dev/a/b", "x=y")];
-        assert_eq!(read_as(lines, &DefaultNames::default()), Ok(want));
+fn add(input: &mut Input, name: Name, pair: Pair) {
+    let source = pair.source();
+    let Some(content) = pair.value else {
+        input.invalid.push(format!("{source}: the value is not Base64-encoded UTF-8 text"));
+        return;
+    };
+    let mut description = pair.description;
+    if description.take_if(|text| is_longer(text, MAX_DESCRIPTION_UNITS)).is_some() {
+        input.notes.push(format!(
+            "{source}: comment not imported, because descriptions are limited to \
+             {MAX_DESCRIPTION_UNITS} characters"
+        ));
     }
+    let about = About { description, ..About::default() };
+    input.configs.insert(name, Config { content, about, source });
+}
 
-    #[test]
-    fn what_cannot_be_read_is_named() {
-        for (text, why) in [
-            ("a\n1\n", "line 1 has no ="),
-            ("[1]", "consul kv export"),
-            (r#"[{"key":"a","value":"/w=="}]"#, "a: this is no text"),
-            ("a/b/c=1\na/b.c=2\n", "a/b.c: another key is called dev/a/b.c, too"),
-            ("# nothing\n", "it has no key"),
-        ] {
-            let told = read_as(text, &DefaultNames::default()).unwrap_err();
-            assert!(told.contains(why), "{text}: {told}");
+/// Describes several entries that map to one configuration.
+fn conflict(name: &Name, pairs: &[Pair]) -> String {
+    const MAX_LISTED: usize = 10;
+    let mut sources: Vec<_> = pairs.iter().take(MAX_LISTED).map(Pair::source).collect();
+    if pairs.len() > MAX_LISTED {
+        sources.push(format!("{} more", pairs.len() - MAX_LISTED));
+    }
+    let sources = sources.join(", ");
+    if pairs.iter().zip(pairs.iter().skip(1)).all(|(a, b)| a.key == b.key) {
+        format!("{sources}: the key is repeated with different values; keep only one")
+    } else {
+        format!("{sources}: these keys map to the same configuration, {name}; rename one")
+    }
+}
+
+/// Returns the namespace in the name of an Apollo export, `APP+CLUSTER+NAMESPACE.EXTENSION`, if the
+/// namespace is a whole file. Apollo stores such a file under the key `content`.
+fn apollo_file_namespace(file_name: &str) -> Option<&str> {
+    let name = file_name.splitn(3, '+').nth(2)?;
+    (!name.ends_with(".properties")).then_some(name)
+}
+
+/// Decodes Base64. Unlike [`base64::decoded`], rejects text with leftover bits, such as a plain word.
+fn base64_text(encoded: &str) -> Option<String> {
+    let bytes = base64::decoded(encoded)?;
+    let is_canonical =
+        base64::encoded(&bytes).trim_end_matches('=') == encoded.trim().trim_end_matches('=');
+    String::from_utf8(bytes).ok().filter(|_| is_canonical)
+}
+
+pub(super) fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|actual| actual.eq_ignore_ascii_case(extension))
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>> {
+    let limit = format!(
+        "the limit is {MAX_FILE_BYTES} bytes ({} MiB); export in smaller parts",
+        MAX_FILE_BYTES >> 20
+    );
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    ensure!(size <= MAX_FILE_BYTES, "the file has {size} bytes, but {limit}");
+    // A pipe has no size.
+    let mut bytes = Vec::new();
+    let size = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    ensure!(size as u64 <= MAX_FILE_BYTES, "the input is too large: {limit}");
+    Ok(bytes)
+}
+
+/// Decodes an export. A byte order mark takes precedence over `label`, the value of `--encoding`.
+fn decode(bytes: &[u8], label: Option<&str>) -> Result<String> {
+    let requested = label.map(|label| {
+        Encoding::for_label(label.to_ascii_lowercase().replace("latin-", "latin").as_bytes())
+            .with_context(|| format!("unknown encoding {label:?}; try gbk, latin1 or utf-16le"))
+    });
+    let (text, encoding, is_malformed) = requested.transpose()?.unwrap_or(UTF_8).decode(bytes);
+    ensure!(
+        !is_malformed && !text.contains('\0'),
+        "the file is not {} text; convert it to UTF-8, or pass its encoding, such as \
+         --encoding gbk, --encoding latin1 or --encoding utf-16le",
+        encoding.name()
+    );
+    Ok(text.into_owned())
+}
+
+/// Reads a ZIP archive with the reader that the HTTP import uses.
+///
+/// # Errors
+/// Fails if the archive is malformed, too large or empty.
+pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<Input> {
+    let mut unpacked = 0;
+    let archive = archive::read(bytes, &mut |more| {
+        unpacked += more;
+        unpacked <= MAX_UNPACKED_BYTES
+    });
+    ensure!(
+        unpacked <= MAX_UNPACKED_BYTES,
+        "the archive exceeds the limit of {} MiB after decompression; export in smaller parts",
+        MAX_UNPACKED_BYTES >> 20
+    );
+    let archive = archive?;
+    ensure!(!archive.items.is_empty(), "{}", archive.explain_empty(bytes));
+    let mut input = Input::exported(namespace);
+    input.notes.extend(archive.root.map(|root| {
+        format!("reading the archive's directory {root} into the namespace {namespace}")
+    }));
+    for entry in archive.unrecognized {
+        match entry {
+            Unrecognized::SystemFile(name) => input.ignored.push(name),
+            Unrecognized::Name(name) | Unrecognized::NotInMetadata(name)
+                if is_project_file(&name) && !name.contains('/') =>
+            {
+                input.ignored.push(name);
+            }
+            Unrecognized::Name(_) | Unrecognized::NotInMetadata(_) | Unrecognized::NotInFile(_) => {
+                input.invalid.push(entry.to_string());
+            }
         }
     }
+    for item in archive.items {
+        let name = Name::new(namespace, &item.group, &item.data_id);
+        let source = format!("{}/{}", item.group, item.data_id);
+        // The reader has checked that the content is UTF-8.
+        let content = String::from_utf8_lossy(&item.content).into_owned();
+        let mut about = About::from_archive(item);
+        // A type that is only inferred from the extension must not replace the stored one.
+        about.content_type.take_if(|_| !archive.declares_types);
+        input.configs.insert(name, Config { content, about, source });
+    }
+    Ok(input)
 }

@@ -1,173 +1,249 @@
-//! Configurations as a folder of files, `NAMESPACE/GROUP/NAME`, and what is said of them in `about.toml`.
+//! Reads configurations from a directory: a tree of `NAMESPACE/GROUP/DATA-ID` files, or a flat
+//! directory with the files of one group.
 
-use std::collections::{BTreeMap, BTreeSet};
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::about::About;
+use anyhow::{Context as _, Error, Result, bail, ensure};
+use quorate_core::content::MAX_CONTENT_UNITS;
+
+use super::about::{ABOUT_FILE, About, AboutFile, type_of};
 use super::name::Name;
-use super::saved;
+use super::transfer::input::{Config, Input, Layout, too_large};
+use super::{PUBLIC, saved};
 
-/// What is said of the files of a folder, by their names.
-const ABOUT: &str = "about.toml";
+/// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
+/// unit, and three for a byte order mark.
+const MAX_FILE_BYTES: u64 = 3 * MAX_CONTENT_UNITS as u64 + 3;
 
-/// See [`ABOUT`].
-#[derive(Debug, Default)]
-pub(super) struct Described(BTreeMap<String, About>);
+/// The number of path components in `NAMESPACE/GROUP/DATA-ID`.
+const TREE_DEPTH: usize = 3;
 
-impl Described {
-    /// Notes what is said of one, or that nothing is.
-    pub(super) fn put(&mut self, name: &Name, about: About) {
-        if about == About::default() {
-            self.0.remove(&name.to_string());
-        } else {
-            self.0.insert(name.to_string(), about);
-        }
-    }
+const EXPECTED_LAYOUT: &str = "expected the layout NAMESPACE/GROUP/DATA-ID";
 
-    pub(super) fn write(&self, folder: &Path) -> Result<(), String> {
-        let path = folder.join(ABOUT);
-        if self.0.is_empty() && !path.exists() {
-            return Ok(());
-        }
-        let text = toml::to_string(&self.0).map_err(|error| error.to_string())?;
-        fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))
-    }
+/// A directory, or a single configuration file, and the options for reading it.
+pub(super) struct Folder<'a> {
+    pub(super) path: &'a Path,
+    pub(super) encoding: Option<&'a str>,
+    /// Selects one namespace of a tree, or sets the namespace of files that have none.
+    pub(super) namespace: Option<&'a str>,
+    /// The group of files that have none.
+    pub(super) group: &'a str,
+}
 
-    pub(super) fn read(folder: &Path) -> Result<Self, String> {
-        let path = folder.join(ABOUT);
-        if !path.exists() {
-            return Ok(Self::default());
-        }
-        let read = toml::from_str(&saved::read(&path, None)?);
-        read.map(Self).map_err(|error| format!("{}: {error}", path.display()))
+/// A file, or a directory that is nested too deeply.
+struct Entry {
+    /// The components of the path relative to the root.
+    parts: Vec<String>,
+    path: PathBuf,
+}
+
+impl Entry {
+    fn source(&self) -> String {
+        self.parts.join("/")
     }
 }
 
-/// What a folder has.
-#[derive(Debug, Default)]
-pub(super) struct Folder {
-    pub(super) files: BTreeMap<Name, (String, About)>,
-    /// Also those without a file.
-    pub(super) namespaces: BTreeSet<String>,
+/// The contents of a directory, down to [`TREE_DEPTH`].
+#[derive(Default)]
+struct Listing {
+    entries: Vec<Entry>,
+    top_directories: BTreeSet<String>,
+    hidden: Vec<String>,
 }
 
-impl Folder {
-    /// Reads all of it.
+impl Listing {
+    fn scan(&mut self, directory: &Path, parents: &[String]) -> Result<()> {
+        let paths = fs::read_dir(directory).and_then(|entries| {
+            entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<BTreeSet<_>>>()
+        });
+        for path in paths.with_context(|| format!("cannot read {}", directory.display()))? {
+            let name = file_name(&path)?;
+            let parts = [parents, std::slice::from_ref(&name)].concat();
+            if is_hidden(&name) {
+                // Git's own files would appear in the output of every run.
+                self.hidden.extend((!name.starts_with(".git")).then(|| parts.join("/")));
+            } else if parts.len() < TREE_DEPTH && path.is_dir() {
+                self.scan(&path, &parts)?;
+                self.top_directories.extend(parents.is_empty().then_some(name));
+            } else if parts != [ABOUT_FILE] {
+                self.entries.push(Entry { parts, path });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether there are configuration files at the top level and no tree below it.
+    fn is_flat(&self) -> bool {
+        let is_config = |entry: &Entry| matches!(&*entry.parts, [name] if !is_project_file(name));
+        self.entries.iter().all(|entry| entry.parts.len() < TREE_DEPTH)
+            && self.entries.iter().any(is_config)
+    }
+}
+
+impl Folder<'_> {
+    /// Reads a directory. Problems with single files are collected in [`Input::invalid`].
     ///
     /// # Errors
-    /// Names the first file that cannot be read, or that is at no place where one can be.
-    pub(super) fn read(folder: &Path, encoding: Option<&str>) -> Result<Self, String> {
-        let Described(mut described) = Described::read(folder)?;
-        let mut read = Self::default();
-        for (namespace, path) in entries(folder)? {
-            if namespace == ABOUT {
-                continue;
+    /// Fails if the directory or its `about.toml` is unreadable, or if it contains no configurations.
+    pub(super) fn read(&self) -> Result<Input> {
+        let mut listing = Listing::default();
+        listing.scan(self.path, &[])?;
+        let mut about = AboutFile::read(self.path)?;
+        let mut input = if listing.is_flat() {
+            self.read_flat(&listing, &mut about)
+        } else {
+            self.read_tree(&listing, &mut about)?
+        };
+        input.ignored.extend(listing.hidden);
+        for key in about.keys() {
+            let is_other_namespace = self.namespace.zip(key.split_once('/')).is_some_and(
+                |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,
+            );
+            if !is_other_namespace {
+                input.invalid.push(format!("{ABOUT_FILE}: the section {key:?} matches no file"));
             }
-            for (group, path) in entries(&path)? {
-                for (name, path) in entries(&path)? {
-                    if path.is_dir() {
-                        return Err(format!("{}: a folder too many, {PLACES}", path.display()));
-                    }
-                    let name = Name::new(&namespace, &group, &name);
-                    let about = described.remove(&name.to_string()).unwrap_or_default();
-                    read.files.insert(name, (saved::read_one_of_many(&path, encoding)?, about));
+        }
+        Ok(input)
+    }
+
+    /// Reads a single file as the configuration whose data ID is the file name.
+    ///
+    /// # Errors
+    /// Fails if the file name is not UTF-8.
+    pub(super) fn read_file(&self) -> Result<Input> {
+        let entry = Entry { parts: vec![file_name(self.path)?], path: self.path.to_owned() };
+        let name = self.default_name(&entry.source());
+        let mut input = Input { layout: Layout::File, ..Input::default() };
+        self.add(&mut input, name, &entry, About::default());
+        Ok(input)
+    }
+
+    fn default_name(&self, data_id: &str) -> Name {
+        Name::new(self.namespace.unwrap_or(PUBLIC), self.group, data_id)
+    }
+
+    fn read_flat(&self, listing: &Listing, about: &mut AboutFile) -> Input {
+        let mut input = Input { layout: Layout::Flat, ..Input::default() };
+        for entry in &listing.entries {
+            match &*entry.parts {
+                [data_id] if !is_project_file(data_id) => {
+                    let name = self.default_name(data_id);
+                    self.add(&mut input, name, entry, about.take(data_id));
                 }
+                _ => input.ignored.push(entry.source()),
             }
-            read.namespaces.insert(namespace);
         }
-        if read.namespaces.is_empty() {
-            return Err(format!("{}: it is empty, {PLACES}", folder.display()));
+        input
+    }
+
+    fn read_tree(&self, listing: &Listing, about: &mut AboutFile) -> Result<Input> {
+        // A directory that holds only other files, such as docs/index.md, is not a namespace. If it
+        // were, --prune would empty the namespace with that name.
+        let mut namespaces = listing.top_directories.clone();
+        let (deep, shallow): (Vec<_>, Vec<_>) =
+            listing.entries.iter().partition(|entry| entry.parts.len() == TREE_DEPTH);
+        for directory in shallow.iter().filter_map(|entry| entry.parts.first()) {
+            namespaces.remove(directory);
         }
-        match described.first_key_value() {
-            Some((name, _)) => Err(format!("{ABOUT}: there is no file {name}")),
-            None => Ok(read),
+        namespaces.extend(deep.iter().filter_map(|entry| entry.parts.first().cloned()));
+
+        let mut input = Input::default();
+        for entry in &listing.entries {
+            match &*entry.parts {
+                [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
+                [namespace, group, data_id] => {
+                    let name = Name::new(namespace, group, data_id);
+                    self.add(&mut input, name, entry, about.take(&entry.source()));
+                }
+                [top, file]
+                    if !is_project_file(file)
+                        && (namespaces.contains(top) || type_of(file) != "text") =>
+                {
+                    let source = entry.source();
+                    input.invalid.push(format!("{source}: misplaced file, {EXPECTED_LAYOUT}"));
+                }
+                _ => input.ignored.push(entry.source()),
+            }
         }
+        let path = self.path.display();
+        match self.namespace {
+            _ if !input.invalid.is_empty() => {}
+            _ if namespaces.is_empty() => bail!(
+                "{path} contains no configuration files: {EXPECTED_LAYOUT}, or files directly in \
+                 the directory"
+            ),
+            Some(selected) if !namespaces.contains(selected) => bail!(
+                "{path} has the layout NAMESPACE/GROUP/DATA-ID, but no directory for the namespace \
+                 {selected}; it has {}",
+                Vec::from_iter(namespaces).join(", ")
+            ),
+            Some(_) | None => {}
+        }
+        namespaces.retain(|namespace| self.namespace.is_none_or(|selected| selected == namespace));
+        input.namespaces = namespaces;
+        Ok(input)
+    }
+
+    fn add(&self, input: &mut Input, name: Name, entry: &Entry, about: About) {
+        input.namespaces.insert(name.namespace.clone());
+        match self.content(&entry.path) {
+            Ok(content) => {
+                input.configs.insert(name, Config { content, about, source: entry.source() });
+            }
+            Err(error) => input.invalid.push(format!("{error:#}")),
+        }
+    }
+
+    fn content(&self, path: &Path) -> Result<String> {
+        let shown = path.display();
+        let metadata = fs::metadata(path).with_context(|| shown.to_string())?;
+        ensure!(!metadata.is_dir(), "{shown}: directory nested too deeply, {EXPECTED_LAYOUT}");
+        ensure!(metadata.is_file(), "{shown}: not a regular file");
+        ensure!(metadata.len() <= MAX_FILE_BYTES, "{shown}: {}", too_large(metadata.len()));
+        saved::read_one_of_many(path, self.encoding).map_err(Error::msg)
     }
 }
 
-const PLACES: &str = "for files are at NAMESPACE/GROUP/NAME";
-
-/// Whether a name is that of a tool or an editor, which is passed over.
-fn is_passed_over(name: &str) -> bool {
-    name.starts_with('.') || name.ends_with('~')
+fn file_name(path: &Path) -> Result<String> {
+    let name = path.file_name().unwrap_or_default().to_str().map(str::to_owned);
+    name.with_context(|| format!("the name of {} is not UTF-8; rename the file", path.display()))
 }
 
-/// Whether one can be a file here.
+/// Returns whether a name is that of a hidden file, an editor's backup or macOS's archive metadata.
+fn is_hidden(name: &str) -> bool {
+    name.starts_with('.') || name.ends_with('~') || name == "__MACOSX"
+}
+
+/// Returns whether a file name is that of documentation or of a common repository file.
+pub(super) fn is_project_file(name: &str) -> bool {
+    const STEMS: [&str; 11] = [
+        "AUTHORS",
+        "CHANGELOG",
+        "CODEOWNERS",
+        "CONTRIBUTING",
+        "COPYING",
+        "Dockerfile",
+        "Jenkinsfile",
+        "LICENSE",
+        "Makefile",
+        "NOTICE",
+        "README",
+    ];
+    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
+    match extension.to_ascii_lowercase().as_str() {
+        "md" | "adoc" | "rst" => true,
+        "" | "txt" => STEMS.contains(&stem) || stem.eq_ignore_ascii_case("readme"),
+        _ => false,
+    }
+}
+
+/// Returns whether a tree can hold a configuration with this name.
 pub(super) fn can_be_file(Name { namespace, group, name }: &Name) -> bool {
-    ![namespace, group, name].iter().any(|part| is_passed_over(part) || part.contains('/'))
-}
-
-/// What is in a folder, by name.
-fn entries(folder: &Path) -> Result<Vec<(String, PathBuf)>, String> {
-    let wrong = |error: std::io::Error| {
-        let is_file = error.kind() == std::io::ErrorKind::NotADirectory;
-        let why =
-            if is_file { format!("no file can be here, {PLACES}") } else { error.to_string() };
-        format!("{}: {why}", folder.display())
-    };
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).map_err(wrong)? {
-        let path = entry.map_err(wrong)?.path();
-        let name = path.file_name().unwrap_or_default().to_str();
-        let name = name.ok_or_else(|| format!("{}: its name is no UTF-8", path.display()))?;
-        if !is_passed_over(name) {
-            found.push((name.to_owned(), path));
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-/// Writes one to its place below a folder.
-pub(super) fn write(folder: &Path, name: &Name, content: &str) -> Result<(), String> {
-    if !can_be_file(name) {
-        return Err(format!("{name} can be no file here"));
-    }
-    let Name { namespace, group, name: last } = name;
-    let place = folder.join(namespace).join(group);
-    let path = place.join(last);
-    fs::create_dir_all(&place)
-        .and_then(|()| fs::write(&path, content))
-        .map_err(|error| format!("{}: {error}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_folder_is_read_as_it_was_written() {
-        let home = tempfile::tempdir().unwrap();
-        let name = Name::new("dev", "G", "a.yaml");
-        write(home.path(), &name, "a: 1\n").unwrap();
-        let about = About { tags: Some("x,y".to_owned()), ..About::default() };
-        let mut described = Described::default();
-        described.put(&name, about.clone());
-        described.put(&Name::new("dev", "G", "b"), About::default());
-        described.write(home.path()).unwrap();
-        fs::create_dir(home.path().join("empty")).unwrap();
-        fs::create_dir(home.path().join(".git")).unwrap();
-        fs::write(home.path().join("dev/G/a.yaml~"), "old").unwrap();
-        let folder = Folder::read(home.path(), None).unwrap();
-        assert_eq!(folder.files, BTreeMap::from([(name, ("a: 1\n".to_owned(), about))]));
-        assert_eq!(folder.namespaces, ["dev", "empty"].map(str::to_owned).into());
-        assert!(write(home.path(), &Name::new("..", "G", "a"), "").is_err());
-    }
-
-    #[test]
-    fn what_is_at_a_wrong_place_is_named() {
-        for (path, want) in [
-            ("a.yaml", "a.yaml: no file can be here"),
-            ("dev/a.yaml", "dev/a.yaml: no file can be here"),
-            ("dev/G/sub/a.yaml", "dev/G/sub: a folder too many"),
-        ] {
-            let home = tempfile::tempdir().unwrap();
-            let path = home.path().join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(&path, "a").unwrap();
-            let why = Folder::read(home.path(), None).unwrap_err();
-            assert!(why.contains(want), "{why}");
-        }
-    }
+    namespace != ABOUT_FILE
+        && ![namespace, group, name].iter().any(|part| is_hidden(part) || part.contains('/'))
 }

@@ -14,7 +14,7 @@ use super::super::body;
 use super::super::check;
 use super::super::envelope::{Code, Dialect, Trouble};
 use super::super::options::{NO_DRY_RUN, is_dry_run};
-use super::super::response::{Response, caused, hold, malformed, respond};
+use super::super::response::{Response, hold, malformed, respond};
 use super::copy::{CopyOutcome, publish_all, read_policy, target};
 use super::{ConfigOperation, ManageRequest, config};
 use crate::access::Caller;
@@ -25,21 +25,24 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::operations::bulk::Policy;
 use crate::operations::config::{PublishRequest, archived, check_fields, unarchived};
+use crate::operations::import::metadata::keep_stored_metadata;
 use crate::operations::search::{self, Filter, SearchHit, TextMatcher, Within};
 use crate::operations::waited::IsWaited;
 use crate::parameters;
 use crate::text::date::{compact, zip_time};
 use crate::text::pairs::Form;
 
-/// Most configurations of one archive.
+/// Maximum number of configurations in one export.
 const MAX_EXPORTED: usize = 20_000;
+/// Maximum number of invalid entries that an error response lists.
+const MAX_LISTED: usize = 100;
 /// Allowance for the multipart form around an uploaded archive, in bytes.
 const FORM_OVERHEAD: usize = 4096;
 
-/// The archive of what is selected, by numbers or by a filter.
+/// Responds with an archive of the configurations that `ids` or the filter selects.
 pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> {
     let selection = read_selection(&request)?;
-    // The reference cannot import an archive with tags in it: who wants them says so.
+    // Nacos cannot import an archive that has tags, so the v3 API includes them only on request.
     let with_tags = request.dialect == Dialect::V1 || request.pairs()?.is("withTags", "true");
     let is_old = request.operation == ConfigOperation::Export;
     let format = if is_old { Format::Old } else { Format::New { with_tags } };
@@ -50,7 +53,9 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
         let bytes: usize = found.iter().map(|(_, datum)| datum.content_bytes()).sum();
         let mut share = Share::default();
         if found.len() > MAX_EXPORTED {
-            let text = format!("more than {MAX_EXPORTED} configurations: export them in parts");
+            let text = format!(
+                "cannot export more than {MAX_EXPORTED} configurations; use a narrower filter"
+            );
             return Err(Trouble::invalid(text));
         }
         if bytes > app.imports.large_capacity() {
@@ -60,7 +65,7 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
             return Err(Failure::AnswersInFlight.into());
         }
         let items = found.iter().map(|(key, datum)| archived(key, datum));
-        // Packing takes longer than finding: it ends with the request, too.
+        // Compression takes longer than the search, so it also stops if the client disconnects.
         let items = is_waited.during(items);
         let packed = archive::write(items, format, zip_time(now)).map_err(|error| {
             if matches!(error, ArchiveError::Twice(_)) {
@@ -74,7 +79,7 @@ pub(super) async fn export(request: ManageRequest) -> Result<Response, Trouble> 
         if !found.is_empty() {
             check_importable(app, &packed)?;
         }
-        // The contents themselves are not kept until it is sent.
+        // Only the archive stays in memory until the response is sent.
         share.keep(packed.len());
         Ok((packed, share))
     });
@@ -125,17 +130,16 @@ fn not_importable(reason: impl Display) -> Trouble {
     ))
 }
 
-/// What is to be exported. Numbers leave every other filter out of account but, in the third
-/// generation, the namespace.
+/// The configurations to export. IDs override every filter except, in the v3 API, the namespace.
 enum Selection {
-    Numbers(BTreeSet<u64>, Option<NamespaceId>),
+    Ids(BTreeSet<u64>, Option<NamespaceId>),
     Matching(Filter),
 }
 
 impl Selection {
     fn find(&self, node: &Node, caller: &Caller, is_waited: &IsWaited) -> Vec<SearchHit> {
         match self {
-            Self::Numbers(ids, within) => {
+            Self::Ids(ids, within) => {
                 search::by_ids(node, caller, (ids, within.as_ref()), is_waited)
             }
             Self::Matching(filter) => {
@@ -148,18 +152,9 @@ impl Selection {
 fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
     let pairs = request.pairs()?;
     check::namespace(&pairs)?;
-    if pairs.first("ids").map_err(malformed)?.is_none() {
-        let text = "Required parameter 'ids' is not present";
-        return Err(match request.dialect {
-            Dialect::V1 => {
-                Trouble::Written(Box::new(caused(StatusCode::INTERNAL_SERVER_ERROR, text)))
-            }
-            Dialect::V2 | Dialect::Admin | Dialect::Console => Trouble::missing(text),
-        });
-    }
     let ids = config::ids(&pairs)?;
     if !ids.is_empty() {
-        return Ok(Selection::Numbers(ids, config::within(request, &pairs)?));
+        return Ok(Selection::Ids(ids, config::within(request, &pairs)?));
     }
     let filled = |name: &str| Ok::<_, Trouble>(request.filled(&pairs, name)?.unwrap_or_default());
     Ok(Selection::Matching(Filter {
@@ -173,29 +168,29 @@ fn read_selection(request: &ManageRequest) -> Result<Selection, Trouble> {
     }))
 }
 
-/// Publishes what an archive holds. All of it is checked before anything is published.
+/// Publishes the configurations in an archive. Validates all of them before publishing any.
 pub(super) async fn import(request: ManageRequest) -> Result<Response, Trouble> {
     request.settled().await?;
     let ArchiveUpload { request, policy, copies, unrecognized, share } =
         body::off_thread(true, move || Ok(read_import(request))).await??;
     let mut counts = publish_all(&request, policy, copies, share).await?;
-    tell_unrecognized(&mut counts, request.dialect, unrecognized);
+    add_unrecognized(&mut counts, request.dialect, unrecognized);
     Ok(CopyOutcome::IMPORTED.answer(request.dialect, counts))
 }
 
-/// An upload, read.
+/// A parsed and validated upload.
 struct ArchiveUpload {
     request: ManageRequest,
     policy: Policy,
     copies: Vec<PublishRequest>,
     unrecognized: Vec<Unrecognized>,
-    /// Of the bytes that may be in memory, for as long as the copies are.
+    /// The memory reservation for `copies`.
     share: Share,
 }
 
-/// How an archive is sent.
+/// The error for a request without a multipart file.
 const AS_A_FILE: &str =
-    "send the archive as the file of a form, such as curl --form file=@archive.zip";
+    "upload the archive as multipart form data, for example with curl --form file=@archive.zip";
 
 fn read_import(request: ManageRequest) -> Result<ArchiveUpload, Trouble> {
     let form = body::form(&request.head.headers, &request.whole.bytes);
@@ -216,7 +211,7 @@ fn read_import(request: ManageRequest) -> Result<ArchiveUpload, Trouble> {
     let writer = request.writer(&pairs)?;
     let mut share = Share::default();
     let read = archive::read(file, &mut |bytes| request.app.imports.take(&mut share, bytes));
-    let Archive { items, unrecognized } = read.map_err(|error| match error {
+    let archive = read.map_err(|error| match error {
         ArchiveError::Metadata(_) => {
             CopyOutcome::METADATA.refuse_because(dialect, &error.to_string())
         }
@@ -227,53 +222,60 @@ fn read_import(request: ManageRequest) -> Result<ArchiveUpload, Trouble> {
             CopyOutcome::UNREADABLE.refuse_because(dialect, &error.to_string())
         }
     })?;
-    if items.is_empty() {
-        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, &why_empty(file, &unrecognized)));
+    if archive.items.is_empty() {
+        return Err(CopyOutcome::NO_DATA.refuse_because(dialect, &archive.explain_empty(file)));
     }
-    let copies = items
-        .into_iter()
-        .map(|item| imported(&request.client.caller, &namespace, item, (writer.clone(), policy)))
-        .collect::<Result<_, _>>()?;
+    let Archive { items, unrecognized, .. } = archive;
+    let mut copies = publish_requests(&request.client.caller, &namespace, items, &writer, policy)?;
+    if policy == Policy::Overwrite {
+        keep_stored_metadata(&request.app.node, &mut copies);
+    }
     drop(pairs);
     Ok(ArchiveUpload { request, policy, copies, unrecognized, share })
 }
 
-/// Why there is nothing in a file that somebody took for an archive.
-fn why_empty(file: &[u8], unrecognized: &[Unrecognized]) -> String {
-    let misnamed = unrecognized.iter().find_map(|it| match it {
-        Unrecognized::Name(name) => Some(name),
-        Unrecognized::NotInMetadata(_) | Unrecognized::NotInFile(_) => None,
-    });
-    match misnamed {
-        Some(name) => format!("its entries are called <group>/<dataId>, and this one {name}"),
-        None if file.starts_with(b"PK") => "there is no configuration in the archive".to_owned(),
-        None => "the file is no ZIP archive".to_owned(),
-    }
-}
-
-fn imported(
+/// Converts archive entries to publish requests. The error lists the invalid entries.
+fn publish_requests(
     caller: &Caller,
     namespace: &NamespaceId,
-    item: Item,
-    (writer, policy): (Writer, Policy),
-) -> Result<PublishRequest, Trouble> {
-    let name = format!("{}/{}", item.group, item.data_id);
-    let wrong = |why: String| Trouble::invalid(format!("{name}: {why}"));
-    let key = parameters::named(namespace.as_str(), &item.data_id, &item.group).map_err(wrong)?;
-    parameters::content(&String::from_utf8_lossy(&item.content)).map_err(wrong)?;
-    let (content, content_type, describe) = unarchived(item);
-    check_fields(&describe, &writer).map_err(|failure| wrong(failure.to_string()))?;
-    Ok(PublishRequest {
-        content_type,
-        describe,
-        presence: policy.presence(),
-        cause: Cause::Import,
-        ..PublishRequest::new(caller.may(key)?, content, writer)
-    })
+    items: Vec<Item>,
+    writer: &Writer,
+    policy: Policy,
+) -> Result<Vec<PublishRequest>, Trouble> {
+    let (mut requests, mut problems, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for item in items {
+        let name = format!("{}/{}", item.group, item.data_id);
+        let key = parameters::named(namespace.as_str(), &item.data_id, &item.group);
+        let (content, content_type, describe) = unarchived(item);
+        let key = key.and_then(|key| {
+            parameters::content(&String::from_utf8_lossy(&content))?;
+            check_fields(&describe, writer).map_err(|failure| failure.to_string())?;
+            // Names that differ only in surrounding whitespace have the same key.
+            if !keys.insert(key.clone()) {
+                return Err("another entry has the same group and data ID".to_owned());
+            }
+            Ok(key)
+        });
+        match key {
+            Ok(key) => requests.push(PublishRequest {
+                content_type,
+                describe,
+                presence: policy.presence(),
+                cause: Cause::Import,
+                ..PublishRequest::new(caller.may(key)?, content, writer.clone())
+            }),
+            Err(reason) => problems.push(format!("{name}: {}", reason.trim_end())),
+        }
+    }
+    if problems.len() > MAX_LISTED {
+        let more = problems.split_off(MAX_LISTED).len();
+        problems.push(format!("and {more} more"));
+    }
+    if problems.is_empty() { Ok(requests) } else { Err(Trouble::invalid(problems.join("; "))) }
 }
 
-/// Adds what of the archive was no configuration, in the words of the generation.
-fn tell_unrecognized(
+/// Adds the entries that were not imported to the response, with Nacos's texts for the API version.
+fn add_unrecognized(
     counts: &mut Map<String, Value>,
     dialect: Dialect,
     unrecognized: Vec<Unrecognized>,
@@ -294,7 +296,7 @@ fn tell_unrecognized(
                     format!("Item not found in file: {name}")
                 }
                 Unrecognized::NotInFile(name) => format!("未在文件中找到: {name}"),
-                Unrecognized::Name(name) => name,
+                Unrecognized::Name(name) | Unrecognized::SystemFile(name) => name,
             }})
         })
         .collect();
@@ -310,10 +312,10 @@ mod tests {
     use crate::operations::waited::Waited;
 
     #[test]
-    fn packing_ends_when_nobody_waits() {
+    fn export_stops_when_client_disconnects() {
         let mut waited = Some(Waited::default());
         let is_waited = waited.as_ref().unwrap().watch();
-        // Without an end of its own.
+        // Only the disconnect ends this iterator.
         let items = (0..).map(|at| {
             drop(waited.take_if(|_| at == 3));
             Item { group: "G".to_owned(), data_id: at.to_string(), ..Item::default() }

@@ -1,5 +1,5 @@
-//! Permissions that only make sense as the reference takes them, which is as regular expressions: what they would
-//! have matched, so that somebody can write what was meant.
+//! Finds the configurations that an imported permission matches as a regular expression, which is
+//! how Nacos evaluates it. The report helps the operator write an equivalent pattern.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,28 +9,30 @@ use regex::{Regex, RegexBuilder};
 
 use crate::access::{Kind, Place};
 
-/// Expressions of one request that are tried, and configurations that each is tried with.
-const MOST: (usize, usize) = (20, 100_000);
-/// The import itself has to be done within its deadline, too.
-const LONGEST: Duration = Duration::from_secs(1);
-/// Memory of one, in bytes.
-const LARGEST: usize = 1 << 20;
+/// Maximum number of expressions evaluated per request.
+const MAX_EXPRESSIONS: usize = 20;
+/// Maximum number of configurations tested against each expression.
+const MAX_CONFIGS: usize = 100_000;
+/// Time limit for the scan, so that the import still meets its deadline.
+const MAX_DURATION: Duration = Duration::from_secs(1);
+/// Maximum size of a compiled expression, in bytes.
+const MAX_REGEX_BYTES: usize = 1 << 20;
 
-/// As the reference reads a resource; `None`: it is no expression either.
+/// Compiles a resource as Nacos does. Returns `None` if it is not a valid regular expression.
 fn read(resource: &str) -> Option<Regex> {
     let namespace = if resource.starts_with(':') { "public" } else { "" };
     let whole = format!("^(?:{namespace}{})$", resource.replace('*', ".*"));
-    RegexBuilder::new(&whole).size_limit(LARGEST).build().ok()
+    RegexBuilder::new(&whole).size_limit(MAX_REGEX_BYTES).build().ok()
 }
 
-/// What is to be said of each resource. Takes its time.
+/// Returns a note for each resource. Blocks for up to [`MAX_DURATION`].
 pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String, String> {
-    let read = resources.into_iter().take(MOST.0).filter_map(|it| Some((read(&it)?, it)));
+    let read = resources.into_iter().take(MAX_EXPRESSIONS).filter_map(|it| Some((read(&it)?, it)));
     let mut found: Vec<_> = read.map(|(regex, it)| (regex, it, 0_usize, String::new())).collect();
-    let (mut tried, begun) = (0, Instant::now());
+    let (mut tried, start) = (0, Instant::now());
     let mut configs = state.configs();
-    let is_cut = loop {
-        if tried == MOST.1 || begun.elapsed() > LONGEST {
+    let is_truncated = loop {
+        if tried == MAX_CONFIGS || start.elapsed() > MAX_DURATION {
             break configs.next().is_some();
         }
         let Some((key, _)) = configs.next().filter(|_| !found.is_empty()) else { break false };
@@ -46,16 +48,18 @@ pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String,
             }
         }
     };
-    let told = |(_, resource, count, first): (_, _, usize, String)| {
+    let describe = |(_, resource, count, first): (_, _, usize, String)| {
         let note = match count {
-            0 if is_cut => String::new(),
-            0 => "; it matches no configuration of today".to_owned(),
-            1 => format!("; it matches {first}"),
-            _ => format!("; it matches {count} configurations, such as {first}"),
+            0 if is_truncated => String::new(),
+            0 => "; as a regular expression, it matches no existing configuration".to_owned(),
+            1 => format!("; as a regular expression, it matches {first}"),
+            _ => format!(
+                "; as a regular expression, it matches {count} configurations, such as {first}"
+            ),
         };
         (resource, note)
     };
-    found.into_iter().map(told).collect()
+    found.into_iter().map(describe).collect()
 }
 
 #[cfg(test)]
@@ -63,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expressions_are_read_as_the_reference_reads_them() {
+    fn expressions_match_as_in_nacos() {
         for (resource, text, want) in [
             ("dev:(a|b):*", "dev:b:config/x", true),
             ("dev:(a|b):*", "dev:c:config/x", false),

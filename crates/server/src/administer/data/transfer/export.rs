@@ -1,0 +1,151 @@
+//! `quorate config export`: writes configurations to a directory or a ZIP archive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Error, Result, bail, ensure};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::super::Desk;
+use super::super::about::{About, AboutFile, type_of};
+use super::super::exports::{MAX_FILE_BYTES, has_extension, read_archive};
+use super::super::folder::can_be_file;
+use super::super::name::Name;
+use super::counted;
+use crate::administer::show::complain;
+use crate::archive::{self, Format, Item};
+use crate::clock;
+use crate::text::date::zip_time;
+use crate::text::pairs::encoded;
+
+/// The arguments of `quorate config export`.
+#[derive(Debug, Clone)]
+pub(crate) struct ExportTask {
+    /// A ZIP archive if it ends in `.zip`, and otherwise a directory.
+    pub(crate) path: PathBuf,
+    /// Selects configurations whose data ID or group contains this text.
+    pub(crate) text: Option<String>,
+    /// Selects one group.
+    pub(crate) group: Option<String>,
+}
+
+/// A row of the configuration list.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    namespace: String,
+    group: String,
+    data_id: String,
+}
+
+impl ExportTask {
+    pub(super) async fn perform(self, desk: &Desk) -> Result<String> {
+        let names = self.select(desk).await?;
+        let count = if has_extension(&self.path, "zip") {
+            write_archive(desk, &self.path, &names).await
+        } else {
+            write_tree(desk, &self.path, &names).await
+        };
+        let path = self.path.display();
+        let count = count.with_context(|| format!("cannot export to {path}"))?;
+        let summary = format!("exported {} to {path}\n", counted(count, "configuration"));
+        Ok(desk.told(&json!({"configurations": count}), summary))
+    }
+
+    async fn select(&self, desk: &Desk) -> Result<Vec<Name>> {
+        let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
+        let path = format!("/quorate/v1/configs?{}{}", desk.bounds(), filter.unwrap_or_default());
+        let mut names = Vec::new();
+        for row in desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
+            let row: Row = serde_json::from_value(row).context("invalid configuration list")?;
+            if self.group.as_ref().is_none_or(|group| *group == row.group) {
+                names.push(Name::new(&row.namespace, &row.group, &row.data_id));
+            }
+        }
+        Ok(names)
+    }
+}
+
+/// Returns the content and metadata of a configuration, or `None` if it was deleted after listing.
+async fn fetch(desk: &Desk, name: &Name) -> Result<Option<(String, About)>> {
+    let live = desk.live(name).await.map_err(Error::msg)?;
+    Ok(live.content().map(|content| (content.to_owned(), About::of(&live, name))))
+}
+
+async fn write_tree(desk: &Desk, root: &Path, names: &[Name]) -> Result<usize> {
+    let mut about_file = AboutFile::read(root)?;
+    // Two names can refer to one file, for example on a case-insensitive file system.
+    let mut written = BTreeMap::new();
+    let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    for name in names {
+        if !can_be_file(name) {
+            complain(&format!(
+                "skipped {name}: import ignores files with such names; export to a .zip file instead"
+            ));
+            continue;
+        }
+        let Some((content, about)) = fetch(desk, name).await? else { continue };
+        let directory = root.join(&name.namespace).join(&name.group);
+        let path = directory.join(&name.name);
+        if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
+            bail!(
+                "{other} and {name} map to the same file, through a link or because the file \
+                 system ignores case; export to a .zip file instead"
+            );
+        }
+        let id = fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(&path, content))
+            .and_then(|()| file_id(&path));
+        written.insert(id.with_context(|| format!("cannot write {}", path.display()))?, name);
+        about_file.set(name, about);
+    }
+    about_file.write(root)?;
+    Ok(written.len())
+}
+
+async fn write_archive(desk: &Desk, path: &Path, names: &[Name]) -> Result<usize> {
+    let namespaces: BTreeSet<_> = names.iter().map(|name| name.namespace.as_str()).collect();
+    ensure!(
+        namespaces.len() <= 1,
+        "a ZIP archive holds one namespace; select one of {} with --namespace",
+        Vec::from_iter(namespaces).join(", ")
+    );
+    let mut items = Vec::new();
+    for name in names {
+        let Some((content, about)) = fetch(desk, name).await? else { continue };
+        if about.r#use.is_some() || about.effect.is_some() || about.schema.is_some() {
+            complain(&format!(
+                "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \
+                 directory to keep them"
+            ));
+        }
+        items.push(Item {
+            group: name.group.clone(),
+            data_id: name.name.clone(),
+            content: content.into(),
+            kind: about.content_type.unwrap_or_else(|| type_of(&name.name).to_owned()),
+            app: about.app,
+            tags: about.tags,
+            description: about.description.unwrap_or_default(),
+            encrypted_data_key: about.encrypted_data_key.unwrap_or_default(),
+        });
+    }
+    let count = items.len();
+    ensure!(count > 0, "no configuration matches; check the namespace and the filters");
+    let bytes = archive::write(items, Format::New { with_tags: true }, zip_time(clock::unix_ms()))?;
+    check_importable(&bytes, count)
+        .context("the archive could not be imported again, so export to a directory instead")?;
+    fs::write(path, bytes)?;
+    Ok(count)
+}
+
+fn check_importable(archive: &[u8], count: usize) -> Result<()> {
+    let size = archive.len() as u64;
+    ensure!(size <= MAX_FILE_BYTES, "it has {size} bytes, but the limit is {MAX_FILE_BYTES} bytes");
+    let input = read_archive(archive, "")?;
+    ensure!(input.configs.len() == count, "import would ignore {}", input.ignored.join(", "));
+    Ok(())
+}

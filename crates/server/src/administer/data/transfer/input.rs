@@ -1,0 +1,141 @@
+//! The configurations that `apply` or `config import` has read, and their validation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Error, Result};
+use quorate_core::content::MAX_CONTENT_UNITS;
+use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
+
+use super::super::Desk;
+use super::super::about::About;
+use super::super::name::Name;
+use crate::parameters::is_longer;
+use crate::text::pairs::encoded;
+
+/// One configuration in the input.
+#[derive(Debug)]
+pub(in crate::administer) struct Config {
+    pub(in crate::administer) content: String,
+    pub(in crate::administer) about: About,
+    /// The file or key that it came from, for messages.
+    pub(in crate::administer) source: String,
+}
+
+/// The kind of an input, which determines what `--prune` may delete.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::administer) enum Layout {
+    /// A directory of `NAMESPACE/GROUP/DATA-ID` files.
+    #[default]
+    Tree,
+    /// A directory with the files of one group.
+    Flat,
+    /// The content of one configuration.
+    File,
+    /// An archive or a key-value export. Its contents are exact, so line endings are not converted.
+    Export,
+}
+
+/// Everything in an input. Each file or key ends up in `configs`, `ignored`, `empty` or `invalid`.
+#[derive(Debug, Default)]
+pub(in crate::administer) struct Input {
+    pub(in crate::administer) layout: Layout,
+    pub(in crate::administer) configs: BTreeMap<Name, Config>,
+    /// The namespaces that the input covers, including those with an empty directory.
+    pub(in crate::administer) namespaces: BTreeSet<String>,
+    /// Relative paths of files that are not configurations.
+    pub(in crate::administer) ignored: Vec<String>,
+    /// Keys of an export that have no value. Other systems allow these.
+    pub(in crate::administer) empty: Vec<Name>,
+    /// Entries that cannot be published, each as `source: reason`.
+    pub(in crate::administer) invalid: Vec<String>,
+    /// Messages for standard error.
+    pub(in crate::administer) notes: Vec<String>,
+}
+
+impl Input {
+    /// Returns an input without entries for an export that is imported into `namespace`.
+    pub(in crate::administer) fn exported(namespace: &str) -> Self {
+        Self {
+            layout: Layout::Export,
+            namespaces: [namespace.to_owned()].into(),
+            ..Self::default()
+        }
+    }
+
+    /// Moves the configurations that cannot be published to `empty` or `invalid`.
+    ///
+    /// # Errors
+    /// Fails if the server must be asked about a name and is unreachable.
+    pub(in crate::administer) async fn validate(&mut self, desk: &Desk) -> Result<()> {
+        for (name, config) in std::mem::take(&mut self.configs) {
+            let is_blank = config.content.trim().is_empty();
+            if is_blank && self.layout == Layout::Export {
+                self.empty.push(name);
+                continue;
+            }
+            let problem = if is_blank {
+                Some("the file is empty, but a configuration must have content".to_owned())
+            } else if is_longer(&config.content, MAX_CONTENT_UNITS) {
+                Some(too_large(config.content.len() as u64))
+            } else {
+                name_problem(desk, &name).await?
+            };
+            match problem {
+                Some(problem) => self.invalid.push(format!("{}: {problem}", config.source)),
+                None => drop(self.configs.insert(name, config)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Describes a content of `bytes` bytes that exceeds the server's limit.
+pub(in crate::administer) fn too_large(bytes: u64) -> String {
+    format!(
+        "the content has {bytes} bytes, but a configuration is limited to {MAX_CONTENT_UNITS} \
+         characters (10 MiB of ASCII text)"
+    )
+}
+
+/// Returns the reason why the server would reject a name, if there is one.
+async fn name_problem(desk: &Desk, name: &Name) -> Result<Option<String>> {
+    let Name { namespace, group, name: data_id } = name;
+    let parts = [
+        ("namespace", namespace, NamespaceId::parse(namespace).err()),
+        ("group", group, Group::parse(group).err()),
+        ("data ID", data_id, DataId::parse(data_id).err()),
+    ];
+    for (part, text, error) in parts {
+        let reason = match error {
+            None => continue,
+            Some(InvalidKey::Blank(_)) => "it must not be empty".to_owned(),
+            Some(InvalidKey::Character(_)) => "use only letters, digits and _ - . :".to_owned(),
+            Some(InvalidKey::TooLong { limit, .. }) => format!("use at most {limit} characters"),
+        };
+        return Ok(Some(format!("invalid {part} {text:?}: {reason}")));
+    }
+    if passes_strict_check(name) {
+        return Ok(None);
+    }
+    // The answer depends on the server's settings. A read applies the same check as a write.
+    let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
+    let path =
+        format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");
+    let response = desk.server.get(&path).await.map_err(Error::msg)?;
+    Ok((response.status == 400).then(|| {
+        format!(
+            "the server rejects the name {name}: use only ASCII letters, digits and _ - . : \
+             (in a namespace ID, at most 64 characters and no . or :)"
+        )
+    }))
+}
+
+/// Returns whether a well-formed name also passes the parameter check that Nacos applies by default.
+fn passes_strict_check(Name { namespace, group, name }: &Name) -> bool {
+    const MAX_NAMESPACE_CHARS: usize = 64;
+    namespace.len() <= MAX_NAMESPACE_CHARS
+        && !namespace.contains(['.', ':'])
+        && [namespace, group, name]
+            .iter()
+            .all(|part| part.is_ascii() && !matches!(part.as_str(), "." | ".."))
+}

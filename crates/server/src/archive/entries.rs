@@ -1,0 +1,171 @@
+//! Reads the files of a ZIP archive, and undoes the differences between the tools that create one.
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+
+use encoding_rs::{GBK, UTF_8};
+use zip::ZipArchive;
+
+use super::{ArchiveError, MAX_ENTRIES, MAX_ENTRY_BYTES, METADATA, OLD_METADATA};
+
+/// Maximum number of ZIP entries, including directories and the files that macOS adds for each file.
+const MAX_ZIP_ENTRIES: usize = 5 * MAX_ENTRIES;
+
+/// A file in an archive.
+pub(super) struct Entry {
+    /// The path, with `/` as the separator.
+    pub(super) name: String,
+    /// `None` if the content is not UTF-8.
+    pub(super) content: Option<String>,
+}
+
+/// The files of an archive, in archive order.
+#[derive(Default)]
+pub(super) struct Entries {
+    pub(super) files: Vec<Entry>,
+    /// The names of files that an operating system added.
+    pub(super) system_files: Vec<String>,
+    /// The directory around all files, if there is one. It is removed from their names.
+    pub(super) root: Option<String>,
+}
+
+pub(super) fn read(
+    zip: &mut ZipArchive<Cursor<&[u8]>>,
+    admit: &mut dyn FnMut(usize) -> bool,
+) -> Result<Entries, ArchiveError> {
+    if zip.len() > MAX_ZIP_ENTRIES {
+        return Err(ArchiveError::too_many_entries());
+    }
+    // The ZIP library exposes only the last entry with a given name.
+    if zip.has_duplicate_names() {
+        let reason = "it has several entries with the same name; extract it and create it again";
+        return Err(ArchiveError::Unreadable(reason.to_owned()));
+    }
+    let mut entries = Entries::default();
+    let mut positions = BTreeMap::new();
+    for index in 0..zip.len() {
+        let mut file =
+            zip.by_index(index).map_err(|error| ArchiveError::Unreadable(error.to_string()))?;
+        let name = normalize(file.name_raw())?;
+        if name.is_empty() || name.ends_with('/') {
+            continue;
+        }
+        if file.is_symlink() {
+            let reason = format!("{name} is a symbolic link; add the file that it points to");
+            return Err(ArchiveError::Unreadable(reason));
+        }
+        let bytes = inflate(&mut file, &name, admit)?;
+        let content = decode(&name, bytes);
+        let entry = Entry { name, content };
+        if entry.is_system_file() {
+            entries.system_files.push(entry.name);
+        } else if let Some(first) = positions.get(&entry.name) {
+            if entries.files.get(*first).is_some_and(|it: &Entry| it.content != entry.content) {
+                let reason = format!("two entries with different contents map to {}", entry.name);
+                return Err(ArchiveError::Unreadable(reason));
+            }
+        } else {
+            positions.insert(entry.name.clone(), entries.files.len());
+            entries.files.push(entry);
+        }
+        // One of the files can be the metadata.
+        if entries.files.len() > MAX_ENTRIES + 1 {
+            return Err(ArchiveError::too_many_entries());
+        }
+    }
+    entries.root = find_root(&entries.files);
+    if let Some(root) = &entries.root {
+        for entry in &mut entries.files {
+            entry.name = entry.name.strip_prefix(root).unwrap_or(&entry.name).to_owned();
+        }
+    }
+    Ok(entries)
+}
+
+/// Decodes an entry name. Chinese editions of Windows write GBK, and some tools write backslashes.
+fn normalize(raw: &[u8]) -> Result<String, ArchiveError> {
+    let name = [UTF_8, GBK]
+        .iter()
+        .find_map(|encoding| encoding.decode_without_bom_handling_and_without_replacement(raw))
+        .ok_or_else(|| {
+            let name = String::from_utf8_lossy(raw);
+            ArchiveError::Unreadable(format!("the entry name {name:?} is neither UTF-8 nor GBK"))
+        })?;
+    // Decoding comes first, because the second byte of a GBK character can be that of a backslash.
+    Ok(name.replace('\\', "/").trim_start_matches("./").trim_start_matches('/').to_owned())
+}
+
+/// Decompresses an entry without trusting the size that the archive declares.
+fn inflate(
+    file: &mut impl Read,
+    name: &str,
+    admit: &mut dyn FnMut(usize) -> bool,
+) -> Result<Vec<u8>, ArchiveError> {
+    let mut content = Vec::new();
+    let mut buffer = vec![0; 64 * 1024];
+    loop {
+        let count = file
+            .read(&mut buffer)
+            .map_err(|error| ArchiveError::Unreadable(format!("{name}: {error}")))?;
+        let Some(chunk) = buffer.get(..count).filter(|chunk| !chunk.is_empty()) else {
+            return Ok(content);
+        };
+        if content.len() + chunk.len() > MAX_ENTRY_BYTES {
+            let reason = format!("the entry {name} has more than {MAX_ENTRY_BYTES} bytes");
+            return Err(ArchiveError::TooLarge(reason));
+        }
+        if !admit(chunk.len()) {
+            let reason = "its contents exceed the memory available for imports";
+            return Err(ArchiveError::TooLarge(reason.to_owned()));
+        }
+        content.extend_from_slice(chunk);
+    }
+}
+
+/// Converts a content to text. A configuration is kept byte for byte, including a byte order mark,
+/// as Nacos keeps it. In the metadata, a byte order mark only selects the encoding.
+fn decode(name: &str, bytes: Vec<u8>) -> Option<String> {
+    if is_metadata(base_name(name)) {
+        let (text, _, is_malformed) = UTF_8.decode(&bytes);
+        return (!is_malformed).then(|| text.into_owned());
+    }
+    String::from_utf8(bytes).ok()
+}
+
+fn base_name(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+fn is_metadata(name: &str) -> bool {
+    name == METADATA || name == OLD_METADATA
+}
+
+impl Entry {
+    fn is_system_file(&self) -> bool {
+        let name = base_name(&self.name);
+        // These names are also valid data IDs, so the content decides.
+        let is_binary = self.content.as_ref().is_none_or(|content| content.contains('\0'));
+        let has_system_name = name.starts_with('.') && !is_metadata(name)
+            || matches!(name, "Thumbs.db" | "desktop.ini");
+        self.name.starts_with("__MACOSX/") || name == ".DS_Store" || has_system_name && is_binary
+    }
+}
+
+/// Finds the directory that results from extracting an export and compressing its directory: the
+/// one with the metadata or, without metadata, the only parent of all `GROUP/DATA-ID` files.
+fn find_root(files: &[Entry]) -> Option<String> {
+    let depth = |entry: &Entry| entry.name.matches('/').count();
+    let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));
+    let root = match metadata.min_by_key(|entry| depth(entry)) {
+        Some(metadata) => metadata.name.rsplit_once('/')?.0,
+        None if files.iter().all(|entry| depth(entry) == 2) => {
+            files.first()?.name.split_once('/')?.0
+        }
+        None => return None,
+    };
+    let root = format!("{root}/");
+    let relative: Option<Vec<_>> =
+        files.iter().map(|entry| entry.name.strip_prefix(&root)).collect();
+    let has_groups = relative?.iter().any(|name| name.contains('/'));
+    has_groups.then_some(root)
+}

@@ -1,0 +1,25 @@
+//! Preserves the stored metadata of configurations that an archive import overwrites.
+
+use quorate_raft::node::Node;
+
+use crate::operations::config::PublishRequest;
+
+/// Fills in the fields that an archive does not specify, because a publish erases empty fields.
+///
+/// The encrypted data key is not kept, since it belongs to the content that is replaced.
+pub(crate) fn keep_stored_metadata(node: &Node, requests: &mut [PublishRequest]) {
+    for request in requests {
+        let Some(stored) = node.store().config(&request.key).0 else { continue };
+        let (stored, new) = (stored.detail(), &mut request.describe);
+        for (field, stored) in [
+            (&mut new.description, stored.description),
+            (&mut new.used_for, stored.used_for),
+            (&mut new.effect, stored.effect),
+            (&mut new.schema, stored.schema),
+        ] {
+            if field.is_empty() {
+                *field = stored;
+            }
+        }
+    }
+}

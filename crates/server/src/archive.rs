@@ -21,7 +21,7 @@ use thiserror::Error;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
-use self::entries::{Entries, Entry};
+use self::entries::{ArchiveEntry, Entries};
 
 const OLD_METADATA: &str = ".meta.yml";
 const METADATA: &str = ".metadata.yml";
@@ -158,11 +158,13 @@ pub(crate) fn read(
     }
     let mut archive = match metadata {
         None => read_old(files, "")?,
-        Some(Entry { name, content: None }) => {
+        Some(ArchiveEntry { name, content: None }) => {
             return Err(ArchiveError::Metadata(format!("{name} is not UTF-8")));
         }
-        Some(Entry { name, content: Some(text) }) if name == METADATA => read_new(files, &text)?,
-        Some(Entry { content: Some(text), .. }) => read_old(files, &text)?,
+        Some(ArchiveEntry { name, content: Some(text) }) if name == METADATA => {
+            read_new(files, &text)?
+        }
+        Some(ArchiveEntry { content: Some(text), .. }) => read_old(files, &text)?,
     };
     archive.unrecognized.extend(system_files.into_iter().map(Unrecognized::SystemFile));
     Ok(Archive { root, ..archive })
@@ -176,7 +178,7 @@ fn require_text(name: &str, content: Option<String>) -> Result<String, ArchiveEr
 }
 
 /// Reads the files of an archive that has `.meta.yml` or no metadata.
-fn read_old(files: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
+fn read_old(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let mut apps = BTreeMap::new();
     for line in metadata.split(OLD_LINE_ENDS).filter(|line| !line.is_empty()) {
         let Some((key, app)) = line.split_once('=').filter(|(_, app)| !app.contains('=')) else {
@@ -188,7 +190,7 @@ fn read_old(files: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> 
         }
     }
     let mut archive = Archive::default();
-    for Entry { name, content } in files {
+    for ArchiveEntry { name, content } in files {
         let parts: Vec<&str> = name.split('/').collect();
         let [group, data_id] = parts.as_slice() else {
             archive.unrecognized.push(Unrecognized::Name(name));
@@ -242,7 +244,7 @@ struct MetadataRow {
 }
 
 /// Reads the files of an archive that has `.metadata.yml`.
-fn read_new(files: Vec<Entry>, metadata: &str) -> Result<Archive, ArchiveError> {
+fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, ArchiveError> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! { max_nodes: MAX_NODES, max_events: 2 * MAX_NODES },
     };
@@ -381,7 +383,10 @@ pub(crate) fn fuzz(bytes: &[u8]) {
         assert!(bytes <= LIMIT, "the reader exceeded its memory limit");
     }
     if let Ok(text) = std::str::from_utf8(bytes) {
-        drop(read_new(vec![Entry { name: "G/a".to_owned(), content: Some(String::new()) }], text));
+        drop(read_new(
+            vec![ArchiveEntry { name: "G/a".to_owned(), content: Some(String::new()) }],
+            text,
+        ));
         drop(read_old(Vec::new(), text));
     }
 }

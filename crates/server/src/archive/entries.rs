@@ -12,7 +12,7 @@ use super::{ArchiveError, MAX_ENTRIES, MAX_ENTRY_BYTES, METADATA, OLD_METADATA};
 const MAX_ZIP_ENTRIES: usize = 5 * MAX_ENTRIES;
 
 /// A file in an archive.
-pub(super) struct Entry {
+pub(super) struct ArchiveEntry {
     /// The path, with `/` as the separator.
     pub(super) name: String,
     /// `None` if the content is not UTF-8.
@@ -22,7 +22,7 @@ pub(super) struct Entry {
 /// The files of an archive, in archive order.
 #[derive(Default)]
 pub(super) struct Entries {
-    pub(super) files: Vec<Entry>,
+    pub(super) files: Vec<ArchiveEntry>,
     /// The names of files that an operating system added.
     pub(super) system_files: Vec<String>,
     /// The directory around all files, if there is one. It is removed from their names.
@@ -56,11 +56,15 @@ pub(super) fn read(
         }
         let bytes = inflate(&mut file, &name, admit)?;
         let content = decode(&name, bytes);
-        let entry = Entry { name, content };
+        let entry = ArchiveEntry { name, content };
         if entry.is_system_file() {
             entries.system_files.push(entry.name);
         } else if let Some(first) = positions.get(&entry.name) {
-            if entries.files.get(*first).is_some_and(|it: &Entry| it.content != entry.content) {
+            if entries
+                .files
+                .get(*first)
+                .is_some_and(|it: &ArchiveEntry| it.content != entry.content)
+            {
                 let reason = format!("two entries with different contents map to {}", entry.name);
                 return Err(ArchiveError::Unreadable(reason));
             }
@@ -140,7 +144,7 @@ fn is_metadata(name: &str) -> bool {
     name == METADATA || name == OLD_METADATA
 }
 
-impl Entry {
+impl ArchiveEntry {
     fn is_system_file(&self) -> bool {
         let name = base_name(&self.name);
         // These names are also valid data IDs, so the content decides.
@@ -153,8 +157,8 @@ impl Entry {
 
 /// Finds the directory that results from extracting an export and compressing its directory: the
 /// one with the metadata or, without metadata, the only parent of all `GROUP/DATA-ID` files.
-fn find_root(files: &[Entry]) -> Option<String> {
-    let depth = |entry: &Entry| entry.name.matches('/').count();
+fn find_root(files: &[ArchiveEntry]) -> Option<String> {
+    let depth = |entry: &ArchiveEntry| entry.name.matches('/').count();
     let metadata = files.iter().filter(|entry| is_metadata(base_name(&entry.name)));
     let root = match metadata.min_by_key(|entry| depth(entry)) {
         Some(metadata) => metadata.name.rsplit_once('/')?.0,

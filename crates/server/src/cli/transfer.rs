@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 
 use super::arguments::{option, switch};
 use crate::administer::data::transfer::{
-    ApplyTask, DefaultNames, ExportTask, FileFormat, Mode, TransferTask,
+    ApplyMode, ApplyTask, DefaultNames, ExportTask, FileFormat, TransferTask,
 };
 
 /// The values of `--format`.
@@ -98,7 +98,7 @@ fn path(flags: &ArgMatches) -> PathBuf {
     flags.get_one::<PathBuf>("path").cloned().unwrap_or_default()
 }
 
-fn task(flags: &ArgMatches, prefix: String, mode: Mode) -> TransferTask {
+fn task(flags: &ArgMatches, prefix: String, mode: ApplyMode) -> TransferTask {
     TransferTask::Apply(ApplyTask {
         path: path(flags),
         encoding: text(flags, "encoding"),
@@ -109,13 +109,13 @@ fn task(flags: &ArgMatches, prefix: String, mode: Mode) -> TransferTask {
 }
 
 pub(super) fn apply_task(flags: &ArgMatches) -> TransferTask {
-    task(flags, String::new(), Mode::Apply { prune: flags.get_flag("prune") })
+    task(flags, String::new(), ApplyMode::Apply { prune: flags.get_flag("prune") })
 }
 
 pub(super) fn import_task(flags: &ArgMatches) -> TransferTask {
     let requested = text(flags, "format");
     let format = FORMATS.into_iter().find(|(name, _)| requested.as_deref() == Some(name));
-    let mode = Mode::Import {
+    let mode = ApplyMode::Import {
         format: format.map(|(_, format)| format),
         overwrite: flags.get_flag("overwrite"),
         skip_invalid: flags.get_flag("skip_invalid"),

@@ -16,7 +16,7 @@ use super::exports::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::folder::{Folder, can_be_file};
 use super::name::Name;
 use super::transfer::counted;
-use super::transfer::input::{Config, Input, Layout};
+use super::transfer::input::{InputConfig, Layout, TransferInput};
 use super::{Desk, PUBLIC, Printout, saved};
 use crate::access::rules::RULES_GROUP;
 use crate::administer::show::{complain, harmless, text};
@@ -52,13 +52,13 @@ pub(crate) struct ApplyTask {
     pub(crate) path: PathBuf,
     pub(crate) encoding: Option<String>,
     pub(crate) names: DefaultNames,
-    pub(crate) mode: Mode,
+    pub(crate) mode: ApplyMode,
     pub(crate) is_dry_run: bool,
 }
 
 /// The command, with the flags that only it has.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Mode {
+pub(crate) enum ApplyMode {
     /// Makes all changes atomically. A single file is the content of one configuration.
     Apply { prune: bool },
     /// Makes the changes in batches. A single file is an export.
@@ -117,7 +117,7 @@ impl Plan {
     async fn prune(
         &mut self,
         desk: &Desk,
-        input: &Input,
+        input: &TransferInput,
         unmatched: BTreeMap<Name, Value>,
     ) -> Result<()> {
         let ignored: BTreeSet<_> =
@@ -185,7 +185,7 @@ impl ApplyTask {
         input.validate(desk).await?;
         self.check_invalid(&input)?;
         let plan = self.plan(desk, &input).await?;
-        let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, Mode::Apply { .. }));
+        let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, ApplyMode::Apply { .. }));
         ensure!(
             !is_atomic || count <= MAX_CHANGES,
             "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
@@ -207,25 +207,25 @@ impl ApplyTask {
         Ok(plan.report(desk, &revisions))
     }
 
-    fn read(&self, namespace: Option<&str>) -> Result<Input> {
+    fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
         let (path, encoding, names) = (self.path.as_path(), self.encoding.as_deref(), &self.names);
         let shown = path.display();
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {shown}"))?;
         let folder = Folder { path, encoding, namespace, group: names.group() };
         match self.mode {
-            Mode::Apply { .. } if metadata.is_dir() => folder.read(),
-            Mode::Apply { .. } if has_extension(path, "zip") => {
+            ApplyMode::Apply { .. } if metadata.is_dir() => folder.read(),
+            ApplyMode::Apply { .. } if has_extension(path, "zip") => {
                 bail!("cannot apply a ZIP archive; run `quorate config import {shown}`")
             }
-            Mode::Apply { .. } => folder.read_file(),
-            Mode::Import { format, .. } if metadata.is_dir() => {
+            ApplyMode::Apply { .. } => folder.read_file(),
+            ApplyMode::Import { format, .. } if metadata.is_dir() => {
                 ensure!(
                     format.is_none() && names.prefix.is_empty(),
                     "--format and --prefix apply only to files, but {shown} is a directory"
                 );
                 folder.read()
             }
-            Mode::Import { format, .. } => {
+            ApplyMode::Import { format, .. } => {
                 let namespace = namespace.unwrap_or(PUBLIC);
                 ExportFile { path, format, encoding, namespace, names }.read()
             }
@@ -233,8 +233,8 @@ impl ApplyTask {
     }
 
     /// Rejects `--prune` unless the input and the flags state exactly what it may delete.
-    fn check_flags(&self, desk: &Desk, input: &mut Input) -> Result<()> {
-        let prune = matches!(self.mode, Mode::Apply { prune: true });
+    fn check_flags(&self, desk: &Desk, input: &mut TransferInput) -> Result<()> {
+        let prune = matches!(self.mode, ApplyMode::Apply { prune: true });
         let (path, has_group) = (self.path.display(), self.names.group.is_some());
         match input.layout {
             Layout::File => ensure!(!prune, "--prune requires a directory, but {path} is a file"),
@@ -257,13 +257,13 @@ impl ApplyTask {
     }
 
     /// Fails with a list of all invalid entries, unless `--skip-invalid` leaves something to import.
-    fn check_invalid(&self, input: &Input) -> Result<()> {
+    fn check_invalid(&self, input: &TransferInput) -> Result<()> {
         let advice = match self.mode {
             _ if input.invalid.is_empty() => return Ok(()),
             _ if input.configs.is_empty() => "",
-            Mode::Import { skip_invalid: true, .. } => return Ok(()),
-            Mode::Import { .. } => " Pass --skip-invalid to import the valid entries.",
-            Mode::Apply { .. } => "",
+            ApplyMode::Import { skip_invalid: true, .. } => return Ok(()),
+            ApplyMode::Import { .. } => " Pass --skip-invalid to import the valid entries.",
+            ApplyMode::Apply { .. } => "",
         };
         bail!(
             "found {} in {}:\n  {}\nNothing was changed.{advice}",
@@ -273,7 +273,7 @@ impl ApplyTask {
         )
     }
 
-    async fn plan(&self, desk: &Desk, input: &Input) -> Result<Plan> {
+    async fn plan(&self, desk: &Desk, input: &TransferInput) -> Result<Plan> {
         let mut plan = Plan::default();
         for path in &input.ignored {
             plan.record("ignored", path, &format!("! ignored {path}"));
@@ -284,7 +284,7 @@ impl ApplyTask {
         for problem in &input.invalid {
             plan.record("invalid", problem, &format!("! skipped {problem}"));
         }
-        let prune = matches!(self.mode, Mode::Apply { prune: true });
+        let prune = matches!(self.mode, ApplyMode::Apply { prune: true });
         let mut rows = BTreeMap::new();
         for namespace in &input.namespaces {
             // The name of a namespace whose entries were all skipped may be invalid.
@@ -315,7 +315,7 @@ impl ApplyTask {
         desk: &Desk,
         plan: &mut Plan,
         layout: &Layout,
-        (name, config): (&Name, &Config),
+        (name, config): (&Name, &InputConfig),
     ) -> Result<()> {
         let live = desk.live(name).await.map_err(Error::msg)?;
         let content = content_for(layout, config, live.content());
@@ -323,13 +323,13 @@ impl ApplyTask {
             return Ok(());
         }
         match (self.mode, live.content()) {
-            (Mode::Import { overwrite: false, .. }, Some(_)) => {
+            (ApplyMode::Import { overwrite: false, .. }, Some(_)) => {
                 let line = format!("! {name} exists and differs; pass --overwrite to replace it");
                 plan.record("kept", name, &line);
                 return Ok(());
             }
             // An import can create thousands of configurations, so it omits their diffs.
-            (Mode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
+            (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
             (_, before) => plan.record_diff(desk, name, before, Some(&content)).await?,
         }
         let change = publish(name, &content, &config.about, &live);
@@ -349,7 +349,7 @@ impl ApplyTask {
 
 /// Returns the content to publish. A file gets the line endings of the stored content, because
 /// editors and Git convert line endings.
-fn content_for(layout: &Layout, config: &Config, stored: Option<&str>) -> String {
+fn content_for(layout: &Layout, config: &InputConfig, stored: Option<&str>) -> String {
     if *layout == Layout::Export {
         config.content.clone()
     } else {

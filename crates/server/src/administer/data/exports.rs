@@ -14,11 +14,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use encoding_rs::{Encoding, UTF_8};
 
-use self::json::{JsonError, Store};
+use self::json::{ExportSource, JsonError};
 use super::about::{About, type_of};
 use super::folder::is_project_file;
 use super::name::{GROUP, Name};
-use super::transfer::input::{Config, Input};
+use super::transfer::input::{InputConfig, TransferInput};
 use crate::archive::{self, Unrecognized};
 use crate::parameters::is_longer;
 use crate::text::base64;
@@ -68,7 +68,7 @@ pub(super) struct ExportFile<'a> {
 }
 
 /// A key of another system and its value.
-struct Pair {
+struct ExportedPair {
     key: String,
     /// The position in the file, such as `line 3`.
     position: String,
@@ -78,16 +78,16 @@ struct Pair {
 }
 
 impl ExportFile<'_> {
-    /// Reads the file. Problems with single entries are collected in [`Input::invalid`].
+    /// Reads the file. Problems with single entries are collected in [`TransferInput::invalid`].
     ///
     /// # Errors
     /// Fails if the file is unreadable, too large, malformed or not an export.
-    pub(super) fn read(&self) -> Result<Input> {
+    pub(super) fn read(&self) -> Result<TransferInput> {
         let input = read_bytes(self.path).and_then(|bytes| self.parse(&bytes));
         input.with_context(|| format!("cannot import {}", self.path.display()))
     }
 
-    fn parse(&self, bytes: &[u8]) -> Result<Input> {
+    fn parse(&self, bytes: &[u8]) -> Result<TransferInput> {
         let is_zip = archive::has_signature(bytes) || has_extension(self.path, "zip");
         if self.format.map_or(is_zip, |format| format == FileFormat::Zip) {
             ensure!(self.names.prefix.is_empty(), "--prefix does not apply to a ZIP archive");
@@ -98,12 +98,14 @@ impl ExportFile<'_> {
             return Ok(input);
         }
         let text = decode(bytes, self.encoding)?;
+        ensure!(!text.trim().is_empty(), "the file is empty");
         // The content decides first, because Apollo names its JSON exports *.properties or *.yaml.
+        let is_json = text.trim_start().starts_with(['[', '{']) || has_extension(self.path, "json");
         let (description, pairs) = match self.format {
-            Some(FileFormat::Apollo) => self.json_pairs(&text, Some(Store::Apollo))?,
-            Some(FileFormat::Consul) => self.json_pairs(&text, Some(Store::Consul))?,
-            Some(FileFormat::Etcd) => self.json_pairs(&text, Some(Store::Etcd))?,
-            None if text.trim_start().starts_with(['[', '{']) => self.json_pairs(&text, None)?,
+            Some(FileFormat::Apollo) => self.json_pairs(&text, Some(ExportSource::Apollo))?,
+            Some(FileFormat::Consul) => self.json_pairs(&text, Some(ExportSource::Consul))?,
+            Some(FileFormat::Etcd) => self.json_pairs(&text, Some(ExportSource::Etcd))?,
+            None if is_json => self.json_pairs(&text, None)?,
             None | Some(FileFormat::Properties | FileFormat::Zip) => {
                 ("Java properties", self.property_pairs(&text)?)
             }
@@ -132,7 +134,11 @@ impl ExportFile<'_> {
         )
     }
 
-    fn json_pairs(&self, text: &str, store: Option<Store>) -> Result<(&'static str, Vec<Pair>)> {
+    fn json_pairs(
+        &self,
+        text: &str,
+        store: Option<ExportSource>,
+    ) -> Result<(&'static str, Vec<ExportedPair>)> {
         let (store, mut entries) = json::parse(text, store).map_err(|error| match error {
             JsonError::Malformed(_) | JsonError::UnknownObject if store.is_none() => {
                 anyhow!("{error}. {}", self.publish_hint())
@@ -142,7 +148,7 @@ impl ExportFile<'_> {
             | JsonError::Ambiguous
             | JsonError::Truncated => error.into(),
         })?;
-        if let (Store::Apollo, [entry]) = (store, entries.as_mut_slice())
+        if let (ExportSource::Apollo, [entry]) = (store, entries.as_mut_slice())
             && entry.key == "content"
             && let Some(name) = apollo_file_namespace(&self.file_name())
         {
@@ -152,8 +158,8 @@ impl ExportFile<'_> {
         for (number, entry) in (1..).zip(entries) {
             let value = entry.value.unwrap_or_default();
             let key = match store {
-                Store::Apollo | Store::Consul => entry.key,
-                Store::Etcd => base64_text(&entry.key).with_context(|| {
+                ExportSource::Apollo | ExportSource::Consul => entry.key,
+                ExportSource::Etcd => base64_text(&entry.key).with_context(|| {
                     format!("the key of entry {number} is not Base64-encoded UTF-8 text")
                 })?,
             };
@@ -162,24 +168,28 @@ impl ExportFile<'_> {
             if value.is_empty() && (key.is_empty() || key.ends_with('/')) {
                 continue;
             }
-            pairs.push(Pair {
+            pairs.push(ExportedPair {
                 key,
                 position: format!("entry {number}"),
-                value: if store == Store::Apollo { Some(value) } else { base64_text(&value) },
+                value: if store == ExportSource::Apollo {
+                    Some(value)
+                } else {
+                    base64_text(&value)
+                },
                 description: entry.comment.filter(|comment| !comment.trim().is_empty()),
             });
         }
         let description = match store {
-            Store::Apollo => "an Apollo export",
-            Store::Consul => "a Consul export",
-            Store::Etcd => "an etcd export",
+            ExportSource::Apollo => "an Apollo export",
+            ExportSource::Consul => "a Consul export",
+            ExportSource::Etcd => "an etcd export",
         };
         Ok((description, pairs))
     }
 
     /// Almost any text is a valid properties file, so a file that is not declared as one is accepted
     /// only if it consists of plain `key=value` lines.
-    fn property_pairs(&self, text: &str) -> Result<Vec<Pair>> {
+    fn property_pairs(&self, text: &str) -> Result<Vec<ExportedPair>> {
         let is_declared = self.format.is_some() || has_extension(self.path, "properties");
         let file_type = type_of(&self.file_name());
         ensure!(
@@ -191,15 +201,18 @@ impl ExportFile<'_> {
         let mut pairs = Vec::new();
         for property in properties::parse(text).take(MAX_KEYS + 1) {
             let property = property?;
+            // In .env and .ini files, quotes and trailing comments are not part of the value.
+            let is_ambiguous =
+                property.value.starts_with(['"', '\'']) || property.value.contains(" #");
             ensure!(
-                is_declared || property.is_plain,
-                "cannot detect the format: line {} is not a key=value line without backslashes. \
-                 {}. To read it as Java properties, pass --format properties. To export from etcd, \
-                 use `etcdctl get -w json`",
+                is_declared || property.is_plain && !is_ambiguous,
+                "cannot detect the format: line {} is not a key=value line without backslashes, \
+                 quotes or comments. {}. To read it as Java properties, pass --format properties. \
+                 To export from etcd, use `etcdctl get -w json`",
                 property.line,
                 self.publish_hint()
             );
-            pairs.push(Pair {
+            pairs.push(ExportedPair {
                 key: property.key,
                 position: format!("line {}", property.line),
                 value: Some(property.value),
@@ -222,9 +235,9 @@ impl ExportFile<'_> {
         Some(Name::new(self.namespace, group, &data_id.replace('/', ".")))
     }
 
-    fn convert(&self, pairs: Vec<Pair>) -> Result<Input> {
-        let mut input = Input::exported(self.namespace);
-        let mut by_name: BTreeMap<Name, Vec<Pair>> = BTreeMap::new();
+    fn convert(&self, pairs: Vec<ExportedPair>) -> Result<TransferInput> {
+        let mut input = TransferInput::exported(self.namespace);
+        let mut by_name: BTreeMap<Name, Vec<ExportedPair>> = BTreeMap::new();
         let mut unselected = 0;
         for pair in pairs {
             match self.name(&pair.key) {
@@ -243,7 +256,7 @@ impl ExportFile<'_> {
         }
         for (name, mut pairs) in by_name {
             pairs.dedup_by(|a, b| a.key == b.key && a.value == b.value);
-            match <[Pair; 1]>::try_from(pairs) {
+            match <[ExportedPair; 1]>::try_from(pairs) {
                 Ok([pair]) => add(&mut input, name, pair),
                 Err(pairs) => input.invalid.push(conflict(&name, &pairs)),
             }
@@ -252,13 +265,13 @@ impl ExportFile<'_> {
     }
 }
 
-impl Pair {
+impl ExportedPair {
     fn source(&self) -> String {
         format!("key {:?} ({})", self.key, self.position)
     }
 }
 
-fn add(input: &mut Input, name: Name, pair: Pair) {
+fn add(input: &mut TransferInput, name: Name, pair: ExportedPair) {
     let source = pair.source();
     let Some(content) = pair.value else {
         input.invalid.push(format!("{source}: the value is not Base64-encoded UTF-8 text"));
@@ -272,13 +285,13 @@ fn add(input: &mut Input, name: Name, pair: Pair) {
         ));
     }
     let about = About { description, ..About::default() };
-    input.configs.insert(name, Config { content, about, source });
+    input.configs.insert(name, InputConfig { content, about, source });
 }
 
 /// Describes several entries that map to one configuration.
-fn conflict(name: &Name, pairs: &[Pair]) -> String {
+fn conflict(name: &Name, pairs: &[ExportedPair]) -> String {
     const MAX_LISTED: usize = 10;
-    let mut sources: Vec<_> = pairs.iter().take(MAX_LISTED).map(Pair::source).collect();
+    let mut sources: Vec<_> = pairs.iter().take(MAX_LISTED).map(ExportedPair::source).collect();
     if pairs.len() > MAX_LISTED {
         sources.push(format!("{} more", pairs.len() - MAX_LISTED));
     }
@@ -290,11 +303,12 @@ fn conflict(name: &Name, pairs: &[Pair]) -> String {
     }
 }
 
-/// Returns the namespace in the name of an Apollo export, `APP+CLUSTER+NAMESPACE.EXTENSION`, if the
+/// Returns the namespace in the name of an Apollo export, `[APP+CLUSTER+]NAMESPACE.EXTENSION`, if the
 /// namespace is a whole file. Apollo stores such a file under the key `content`.
 fn apollo_file_namespace(file_name: &str) -> Option<&str> {
-    let name = file_name.splitn(3, '+').nth(2)?;
-    (!name.ends_with(".properties")).then_some(name)
+    let name = file_name.rsplit('+').next()?;
+    let (_, extension) = name.rsplit_once('.')?;
+    matches!(extension, "json" | "txt" | "xml" | "yaml" | "yml").then_some(name)
 }
 
 /// Decodes Base64. Unlike [`base64::decoded`], rejects text with leftover bits, such as a plain word.
@@ -344,7 +358,7 @@ fn decode(bytes: &[u8], label: Option<&str>) -> Result<String> {
 ///
 /// # Errors
 /// Fails if the archive is malformed, too large or empty.
-pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<Input> {
+pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<TransferInput> {
     let mut unpacked = 0;
     let archive = archive::read(bytes, &mut |more| {
         unpacked += more;
@@ -357,7 +371,7 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<Input> {
     );
     let archive = archive?;
     ensure!(!archive.items.is_empty(), "{}", archive.explain_empty(bytes));
-    let mut input = Input::exported(namespace);
+    let mut input = TransferInput::exported(namespace);
     input.notes.extend(archive.root.map(|root| {
         format!("reading the archive's directory {root} into the namespace {namespace}")
     }));
@@ -382,7 +396,7 @@ pub(super) fn read_archive(bytes: &[u8], namespace: &str) -> Result<Input> {
         let mut about = About::from_archive(item);
         // A type that is only inferred from the extension must not replace the stored one.
         about.content_type.take_if(|_| !archive.declares_types);
-        input.configs.insert(name, Config { content, about, source });
+        input.configs.insert(name, InputConfig { content, about, source });
     }
     Ok(input)
 }

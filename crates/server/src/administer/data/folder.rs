@@ -13,7 +13,7 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 
 use super::about::{ABOUT_FILE, About, AboutFile, type_of};
 use super::name::Name;
-use super::transfer::input::{Config, Input, Layout, too_large};
+use super::transfer::input::{InputConfig, Layout, TransferInput, too_large};
 use super::{PUBLIC, saved};
 
 /// A larger file cannot fit in a configuration: UTF-8 needs at most three bytes per UTF-16 code
@@ -36,13 +36,13 @@ pub(super) struct Folder<'a> {
 }
 
 /// A file, or a directory that is nested too deeply.
-struct Entry {
+struct FolderEntry {
     /// The components of the path relative to the root.
     parts: Vec<String>,
     path: PathBuf,
 }
 
-impl Entry {
+impl FolderEntry {
     fn source(&self) -> String {
         self.parts.join("/")
     }
@@ -50,13 +50,13 @@ impl Entry {
 
 /// The contents of a directory, down to [`TREE_DEPTH`].
 #[derive(Default)]
-struct Listing {
-    entries: Vec<Entry>,
+struct FolderListing {
+    entries: Vec<FolderEntry>,
     top_directories: BTreeSet<String>,
     hidden: Vec<String>,
 }
 
-impl Listing {
+impl FolderListing {
     fn scan(&mut self, directory: &Path, parents: &[String]) -> Result<()> {
         let paths = fs::read_dir(directory).and_then(|entries| {
             entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<BTreeSet<_>>>()
@@ -71,7 +71,7 @@ impl Listing {
                 self.scan(&path, &parts)?;
                 self.top_directories.extend(parents.is_empty().then_some(name));
             } else if parts != [ABOUT_FILE] {
-                self.entries.push(Entry { parts, path });
+                self.entries.push(FolderEntry { parts, path });
             }
         }
         Ok(())
@@ -79,19 +79,20 @@ impl Listing {
 
     /// Returns whether there are configuration files at the top level and no tree below it.
     fn is_flat(&self) -> bool {
-        let is_config = |entry: &Entry| matches!(&*entry.parts, [name] if !is_project_file(name));
+        let is_config =
+            |entry: &FolderEntry| matches!(&*entry.parts, [name] if !is_project_file(name));
         self.entries.iter().all(|entry| entry.parts.len() < TREE_DEPTH)
             && self.entries.iter().any(is_config)
     }
 }
 
 impl Folder<'_> {
-    /// Reads a directory. Problems with single files are collected in [`Input::invalid`].
+    /// Reads a directory. Problems with single files are collected in [`TransferInput::invalid`].
     ///
     /// # Errors
     /// Fails if the directory or its `about.toml` is unreadable, or if it contains no configurations.
-    pub(super) fn read(&self) -> Result<Input> {
-        let mut listing = Listing::default();
+    pub(super) fn read(&self) -> Result<TransferInput> {
+        let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
         let mut about = AboutFile::read(self.path)?;
         let mut input = if listing.is_flat() {
@@ -115,10 +116,10 @@ impl Folder<'_> {
     ///
     /// # Errors
     /// Fails if the file name is not UTF-8.
-    pub(super) fn read_file(&self) -> Result<Input> {
-        let entry = Entry { parts: vec![file_name(self.path)?], path: self.path.to_owned() };
+    pub(super) fn read_file(&self) -> Result<TransferInput> {
+        let entry = FolderEntry { parts: vec![file_name(self.path)?], path: self.path.to_owned() };
         let name = self.default_name(&entry.source());
-        let mut input = Input { layout: Layout::File, ..Input::default() };
+        let mut input = TransferInput { layout: Layout::File, ..TransferInput::default() };
         self.add(&mut input, name, &entry, About::default());
         Ok(input)
     }
@@ -127,8 +128,8 @@ impl Folder<'_> {
         Name::new(self.namespace.unwrap_or(PUBLIC), self.group, data_id)
     }
 
-    fn read_flat(&self, listing: &Listing, about: &mut AboutFile) -> Input {
-        let mut input = Input { layout: Layout::Flat, ..Input::default() };
+    fn read_flat(&self, listing: &FolderListing, about: &mut AboutFile) -> TransferInput {
+        let mut input = TransferInput { layout: Layout::Flat, ..TransferInput::default() };
         for entry in &listing.entries {
             match &*entry.parts {
                 [data_id] if !is_project_file(data_id) => {
@@ -141,7 +142,7 @@ impl Folder<'_> {
         input
     }
 
-    fn read_tree(&self, listing: &Listing, about: &mut AboutFile) -> Result<Input> {
+    fn read_tree(&self, listing: &FolderListing, about: &mut AboutFile) -> Result<TransferInput> {
         // A directory that holds only other files, such as docs/index.md, is not a namespace. If it
         // were, --prune would empty the namespace with that name.
         let mut namespaces = listing.top_directories.clone();
@@ -152,7 +153,7 @@ impl Folder<'_> {
         }
         namespaces.extend(deep.iter().filter_map(|entry| entry.parts.first().cloned()));
 
-        let mut input = Input::default();
+        let mut input = TransferInput::default();
         for entry in &listing.entries {
             match &*entry.parts {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
@@ -189,11 +190,11 @@ impl Folder<'_> {
         Ok(input)
     }
 
-    fn add(&self, input: &mut Input, name: Name, entry: &Entry, about: About) {
+    fn add(&self, input: &mut TransferInput, name: Name, entry: &FolderEntry, about: About) {
         input.namespaces.insert(name.namespace.clone());
         match self.content(&entry.path) {
             Ok(content) => {
-                input.configs.insert(name, Config { content, about, source: entry.source() });
+                input.configs.insert(name, InputConfig { content, about, source: entry.source() });
             }
             Err(error) => input.invalid.push(format!("{error:#}")),
         }

@@ -4,7 +4,7 @@ mod export;
 pub(super) mod input;
 
 pub(crate) use self::export::ExportTask;
-pub(crate) use super::apply::{ApplyTask, Mode};
+pub(crate) use super::apply::{ApplyMode, ApplyTask};
 pub(crate) use super::exports::{DefaultNames, FileFormat};
 use super::{Desk, Printout};
 

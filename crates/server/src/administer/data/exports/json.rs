@@ -8,7 +8,7 @@ use thiserror::Error;
 
 /// The system that wrote an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Store {
+pub(crate) enum ExportSource {
     /// An array of items with plain keys and values.
     Apollo,
     /// An array of entries with plain keys and Base64 values.
@@ -19,7 +19,7 @@ pub(crate) enum Store {
 
 /// One entry, as the export encodes it. The aliases are the field names of Consul's HTTP API.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct JsonEntry {
     #[serde(alias = "Key")]
     pub(crate) key: String,
     #[serde(alias = "Value")]
@@ -35,7 +35,7 @@ pub(crate) struct Entry {
 struct EtcdResponse {
     header: Option<IgnoredAny>,
     /// Absent if no key matched.
-    kvs: Option<Vec<Entry>>,
+    kvs: Option<Vec<JsonEntry>>,
     /// Whether `--limit` cut off the result.
     #[serde(default)]
     more: bool,
@@ -61,8 +61,11 @@ pub(crate) enum JsonError {
 ///
 /// # Errors
 /// Returns [`JsonError`] if the text is not a complete export of a known kind.
-pub(crate) fn parse(text: &str, store: Option<Store>) -> Result<(Store, Vec<Entry>), JsonError> {
-    if store.map_or(text.trim_start().starts_with('{'), |store| store == Store::Etcd) {
+pub(crate) fn parse(
+    text: &str,
+    store: Option<ExportSource>,
+) -> Result<(ExportSource, Vec<JsonEntry>), JsonError> {
+    if store.map_or(text.trim_start().starts_with('{'), |store| store == ExportSource::Etcd) {
         let EtcdResponse { header, kvs, more } = serde_json::from_str(text)?;
         if header.is_none() && kvs.is_none() {
             return Err(JsonError::UnknownObject);
@@ -70,14 +73,14 @@ pub(crate) fn parse(text: &str, store: Option<Store>) -> Result<(Store, Vec<Entr
         if more {
             return Err(JsonError::Truncated);
         }
-        return Ok((Store::Etcd, kvs.unwrap_or_default()));
+        return Ok((ExportSource::Etcd, kvs.unwrap_or_default()));
     }
-    let entries: Vec<Entry> = serde_json::from_str(text)?;
+    let entries: Vec<JsonEntry> = serde_json::from_str(text)?;
     let with_flags = entries.iter().filter(|entry| entry.flags.is_some()).count();
     let store = match store {
         Some(store) => store,
-        None if with_flags == 0 => Store::Apollo,
-        None if with_flags == entries.len() => Store::Consul,
+        None if with_flags == 0 => ExportSource::Apollo,
+        None if with_flags == entries.len() => ExportSource::Consul,
         None => return Err(JsonError::Ambiguous),
     };
     Ok((store, entries))

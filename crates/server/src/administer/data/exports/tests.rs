@@ -9,12 +9,12 @@ fn parse_with(
     text: &str,
     format: Option<FileFormat>,
     names: &DefaultNames,
-) -> Result<Input> {
+) -> Result<TransferInput> {
     ExportFile { path: Path::new(file), format, encoding: None, namespace: "dev", names }
         .parse(text.as_bytes())
 }
 
-fn parse(file: &str, text: &str) -> Result<Input> {
+fn parse(file: &str, text: &str) -> Result<TransferInput> {
     parse_with(
         file,
         text,
@@ -23,7 +23,7 @@ fn parse(file: &str, text: &str) -> Result<Input> {
     )
 }
 
-fn contents(input: &Input) -> Vec<String> {
+fn contents(input: &TransferInput) -> Vec<String> {
     input.configs.iter().map(|(name, config)| format!("{name}={}", config.content)).collect()
 }
 
@@ -49,6 +49,7 @@ fn format_is_detected_from_content() {
             r##"[{"key":"","value":"","comment":"# db"},{"key":"content","value":"YQ==","lineNum":2}]"##,
             "dev/G/content=YQ==",
         ),
+        ("db.xml", r#"[{"key":"content","value":"<a/>"}]"#, "dev/G/db.xml=<a/>"),
         ("shop+default+db.yaml", r#"[{"key":"content","value":"a: 1"}]"#, "dev/G/db.yaml=a: 1"),
         ("a.json", r#"[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"YQ=="}]"#, "dev/a/b=a"),
         ("a.json", r#"{"header":{},"kvs":[{"key":"L2EvYg==","value":"YQ=="}]}"#, "dev/a/b=a"),
@@ -104,6 +105,10 @@ fn unusable_file_is_rejected_with_cause() {
         ("a.properties", "# nothing\n", "contains no keys"),
         ("a.properties", "a=1\ndir=C:\\users\n", "line 2: \\u must be followed"),
         ("a.properties", "a=\\ud83d", "line 1: a \\u escape contains half"),
+        ("a.env", "A=\"1\"\n", "line 1 is not a key=value line"),
+        ("a.env", "A=1 # one\n", "line 1 is not a key=value line"),
+        ("a.json", "// note\n[]", "line 1 column 1"),
+        ("a.json", "\n", "the file is empty"),
         ("a.zip", "a=1", "not a ZIP archive"),
     ] {
         let error = parse(file, text).unwrap_err().to_string();

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Reads a directory with the given files. A path that ends in a slash is an empty directory.
-fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<Input> {
+fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<TransferInput> {
     let root = tempfile::tempdir().unwrap();
     for (path, content) in files {
         let (directory, file) = path.rsplit_once('/').unwrap_or(("", path));
@@ -15,7 +15,7 @@ fn read(files: &[(&str, &str)], namespace: Option<&str>) -> Result<Input> {
     Folder { path: root.path(), encoding: None, namespace, group: "G" }.read()
 }
 
-fn names(input: &Input) -> Vec<String> {
+fn names(input: &TransferInput) -> Vec<String> {
     input.configs.keys().map(Name::to_string).collect()
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct ExportTask {
 /// A row of the configuration list.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Row {
+struct ListedConfig {
     namespace: String,
     group: String,
     data_id: String,
@@ -60,7 +60,8 @@ impl ExportTask {
         let path = format!("/quorate/v1/configs?{}{}", desk.bounds(), filter.unwrap_or_default());
         let mut names = Vec::new();
         for row in desk.rows(&path, "configs", usize::MAX).await.map_err(Error::msg)?.0 {
-            let row: Row = serde_json::from_value(row).context("invalid configuration list")?;
+            let row: ListedConfig =
+                serde_json::from_value(row).context("invalid configuration list")?;
             if self.group.as_ref().is_none_or(|group| *group == row.group) {
                 names.push(Name::new(&row.namespace, &row.group, &row.data_id));
             }

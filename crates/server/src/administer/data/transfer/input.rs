@@ -14,7 +14,7 @@ use crate::text::pairs::encoded;
 
 /// One configuration in the input.
 #[derive(Debug)]
-pub(in crate::administer) struct Config {
+pub(in crate::administer) struct InputConfig {
     pub(in crate::administer) content: String,
     pub(in crate::administer) about: About,
     /// The file or key that it came from, for messages.
@@ -37,9 +37,9 @@ pub(in crate::administer) enum Layout {
 
 /// Everything in an input. Each file or key ends up in `configs`, `ignored`, `empty` or `invalid`.
 #[derive(Debug, Default)]
-pub(in crate::administer) struct Input {
+pub(in crate::administer) struct TransferInput {
     pub(in crate::administer) layout: Layout,
-    pub(in crate::administer) configs: BTreeMap<Name, Config>,
+    pub(in crate::administer) configs: BTreeMap<Name, InputConfig>,
     /// The namespaces that the input covers, including those with an empty directory.
     pub(in crate::administer) namespaces: BTreeSet<String>,
     /// Relative paths of files that are not configurations.
@@ -52,7 +52,7 @@ pub(in crate::administer) struct Input {
     pub(in crate::administer) notes: Vec<String>,
 }
 
-impl Input {
+impl TransferInput {
     /// Returns an input without entries for an export that is imported into `namespace`.
     pub(in crate::administer) fn exported(namespace: &str) -> Self {
         Self {

@@ -112,7 +112,6 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "serde-saphyr",
             "serde_json",
             "similar",
-            "sqlparser",
             "subtle",
             "thiserror",
             "tikv-jemallocator",

@@ -1,21 +1,22 @@
-//! Loopback addresses: one of its own per call, so that tests beside each other and connections
-//! that leave from 127.0.0.1 never take a port that was found free.
+//! Loopback address allocation. Each call gets its own IP address, so that concurrent tests and
+//! outgoing connections from 127.0.0.1 cannot take a port that was found free.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 static CALLS: AtomicU32 = AtomicU32::new(0);
 
-/// `count` addresses with free ports on a loopback address that nobody else uses.
+/// Returns `count` addresses with free ports, on a loopback IP address unique to this call.
 pub(crate) fn free_addresses(count: usize) -> Vec<SocketAddr> {
     let ip = loopback(std::process::id(), CALLS.fetch_add(1, Ordering::Relaxed));
-    // All are bound before the first is released: the ports differ.
+    // Bind all listeners before releasing any, so that the ports differ.
     let held: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind((ip, 0)).expect("a loopback address")).collect();
     held.iter().map(|listener| listener.local_addr().expect("bound")).collect()
 }
 
-/// Peer, HTTP and gRPC address of so many nodes; clients look for gRPC at the HTTP port + 1000.
+/// Returns the peer, HTTP and gRPC addresses of `count` nodes. Clients expect gRPC at the HTTP port
+/// + 1000.
 pub(crate) fn free_nodes(count: usize) -> Vec<[SocketAddr; 3]> {
     loop {
         let addresses = free_addresses(2 * count);
@@ -29,7 +30,7 @@ pub(crate) fn free_nodes(count: usize) -> Vec<[SocketAddr; 3]> {
     }
 }
 
-/// 127.20.0.1 to 127.219.249.250.
+/// Returns an address between 127.20.0.1 and 127.219.249.250.
 fn loopback(pid: u32, call: u32) -> Ipv4Addr {
     let number = pid.wrapping_mul(1009).wrapping_add(call) % (200 * 250 * 250);
     let byte = |value: u32| u8::try_from(value).expect("below 250");

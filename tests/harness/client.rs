@@ -1,4 +1,4 @@
-//! A typed client of the first dialect (`/nacos/v1`), bound to one node.
+//! Typed HTTP client for the v1 API (`/nacos/v1`), bound to one node.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,10 +16,10 @@ use super::connection::{Connections, NoAnswer};
 use super::state::RaftState;
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
-/// Past the server's own deadline for a write (5 s), so that its answer arrives.
+/// Longer than the server's write deadline (5 s), so that its response arrives.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a configuration is found by.
+/// A config's data ID and group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) data_id: String,
@@ -27,7 +27,7 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// A data id in the group `G`.
+    /// Returns the key of `data_id` in group `G`.
     pub(crate) fn new(data_id: impl Into<String>) -> Self {
         Self { data_id: data_id.into(), group: "G".to_owned() }
     }
@@ -36,29 +36,29 @@ impl Key {
         [("dataId", &self.data_id), ("group", &self.group)]
     }
 
-    /// The line a poll is answered with when this key changed.
+    /// Returns the long poll response line that reports a change of this key.
     pub(crate) fn changed(&self) -> String {
         format!("{}%02{}%01\n", self.data_id, self.group)
     }
 }
 
-/// A key with the md5 a listener has of it; `None` says that it does not exist.
+/// A key and the listener's MD5 of its content. `None` means that the listener has no content.
 #[derive(Debug, Clone)]
 pub(crate) struct Probe(pub(crate) Key, pub(crate) Option<String>);
 
 impl Probe {
-    /// A listener that holds this content.
+    /// Returns an entry for a listener that has `content`.
     pub(crate) fn of(key: &Key, content: &str) -> Self {
         Self(key.clone(), Some(Md5::of(content.as_bytes()).to_string()))
     }
 
-    /// A listener that waits for the key to appear.
+    /// Returns an entry for a listener that waits for the key to be created.
     pub(crate) fn absent(key: &Key) -> Self {
         Self(key.clone(), None)
     }
 }
 
-/// How fresh a read must be.
+/// Read consistency level.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Read {
     Local,
@@ -66,7 +66,7 @@ pub(crate) enum Read {
     MinRevision(u64),
 }
 
-/// A whole answer.
+/// A buffered HTTP response.
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -76,14 +76,14 @@ pub(crate) struct Answer {
 
 impl Answer {
     pub(crate) fn text(&self) -> &str {
-        std::str::from_utf8(&self.body).expect("an answer in UTF-8")
+        std::str::from_utf8(&self.body).expect("a UTF-8 response body")
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).map(|value| value.to_str().expect("a header of text"))
+        self.headers.get(name).map(|value| value.to_str().expect("an ASCII header value"))
     }
 
-    /// The revision that every answer of a read or write names.
+    /// Returns the `Quorate-Revision` header, which every read and write response has.
     pub(crate) fn revision(&self) -> u64 {
         self.header("Quorate-Revision")
             .unwrap_or_else(|| panic!("no Quorate-Revision in {self:?}"))
@@ -91,24 +91,24 @@ impl Answer {
             .expect("a number")
     }
 
-    /// The content of a read: `None` when there is no such configuration.
+    /// Returns the content that was read, or `None` if the config does not exist.
     pub(crate) fn content(&self) -> Option<&str> {
         match self.status {
             200 => Some(self.text()),
             404 => None,
-            _ => panic!("a read was answered with {self:?}"),
+            _ => panic!("unexpected read response: {self:?}"),
         }
     }
 }
 
-/// What a writer knows about its write.
+/// The outcome of a write, as seen by the client.
 #[derive(Debug, Clone)]
 pub(crate) enum Outcome {
-    /// A majority has it: it must stay.
+    /// The write was committed by a quorum and must never be lost.
     Acknowledged { revision: u64 },
-    /// It was not written and never will be.
+    /// The write was not applied and never will be.
     Refused(String),
-    /// It may have been written.
+    /// The write may or may not be applied.
     Unknown(String),
 }
 
@@ -131,11 +131,11 @@ impl Outcome {
         matches!(self, Self::Acknowledged { .. })
     }
 
-    /// The revision of a write that must have worked.
+    /// Returns the write's revision. Panics unless the write was acknowledged.
     pub(crate) fn acknowledged(self) -> u64 {
         match self {
             Self::Acknowledged { revision } => revision,
-            Self::Refused(_) | Self::Unknown(_) => panic!("a write ended with {self:?}"),
+            Self::Refused(_) | Self::Unknown(_) => panic!("write was not acknowledged: {self:?}"),
         }
     }
 }
@@ -151,7 +151,7 @@ impl Client {
         Self { connections: Arc::new(Connections::new(address, None)) }
     }
 
-    /// A client of the same node whose connections come from this address.
+    /// Returns a client of the same node that connects from the source address `from`.
     pub(crate) fn calling_from(&self, from: Ipv4Addr) -> Self {
         Self { connections: Arc::new(Connections::new(self.address(), Some(from))) }
     }
@@ -164,24 +164,24 @@ impl Client {
         self.connections.forget();
     }
 
-    /// Publishes and keeps the whole answer; the error says that there was none.
+    /// Publishes a config and returns the raw response. Fails if there is no response.
     pub(crate) async fn try_publish(&self, key: &Key, content: &str) -> Result<Answer> {
         let form = form(key.pairs().into_iter().chain([("content", content)]));
         flat(self.send(Method::POST, CONFIGS, &[], form).await)
     }
 
-    /// Publishes for a writer that keeps book.
+    /// Publishes a config and classifies the outcome.
     pub(crate) async fn publish(&self, key: &Key, content: &str) -> Outcome {
         let form = form(key.pairs().into_iter().chain([("content", content)]));
         Outcome::of(self.send(Method::POST, CONFIGS, &[], form).await)
     }
 
-    /// Publishes if the content's md5 is still this one.
+    /// Publishes a config if its current MD5 is `md5`, and returns the raw response.
     pub(crate) async fn publish_cas(&self, key: &Key, content: &str, md5: &str) -> Result<Answer> {
         flat(self.send_cas(key, content, md5).await)
     }
 
-    /// The same as its writer knows it; `None`: the md5 was another.
+    /// Publishes a config if its current MD5 is `md5`. Returns `None` on an MD5 mismatch.
     pub(crate) async fn compare_and_set(
         &self,
         key: &Key,
@@ -213,13 +213,13 @@ impl Client {
         self.get_path(&path).await
     }
 
-    /// The content as this node has it; a read that does not work fails the test.
+    /// Reads the content from this node's local state. Panics if the read fails.
     pub(crate) async fn read(&self, key: &Key) -> Option<String> {
         let answer = self.get(key, Read::Local).await.expect("a read");
         answer.content().map(str::to_owned)
     }
 
-    /// A long poll. The request leaves when the future is first polled.
+    /// Starts a long poll. The request is sent when the future is first polled.
     pub(crate) fn poll(
         &self,
         probes: &[Probe],
@@ -238,15 +238,15 @@ impl Client {
             let headers = [("Long-Pulling-Timeout", asked.as_str())];
             let path = format!("{CONFIGS}/listener");
             let sent = client.exchange(Method::POST, &path, &headers, form);
-            flat(tokio::time::timeout(hold + PATIENCE, sent).await.context("a poll unanswered")?)
+            flat(tokio::time::timeout(hold + PATIENCE, sent).await.context("long poll timed out")?)
         }
     }
 
     pub(crate) async fn state(&self) -> Result<RaftState> {
         let answer = self.get_path("/nacos/v1/ns/raft/state").await?;
-        ensure!(answer.status == 200, "state answered with {answer:?}");
+        ensure!(answer.status == 200, "unexpected state response: {answer:?}");
         serde_json::from_slice(&answer.body)
-            .with_context(|| format!("not a state: {}", answer.text()))
+            .with_context(|| format!("invalid Raft state: {}", answer.text()))
     }
 
     pub(crate) async fn is_ready(&self) -> bool {
@@ -254,7 +254,7 @@ impl Client {
         answer.is_ok_and(|answer| answer.status == 200)
     }
 
-    /// The value of one metric without labels.
+    /// Returns the value of the metric series `name`.
     pub(crate) async fn metric(&self, name: &str) -> Result<f64> {
         let answer = self.get_path("/metrics").await?;
         let line =
@@ -263,7 +263,7 @@ impl Client {
         value.trim().parse().with_context(|| format!("{name} is {value}"))
     }
 
-    /// Polls that this node holds now.
+    /// Returns the number of long polls that this node currently holds.
     pub(crate) async fn held_polls(&self) -> usize {
         let held = self.metric("quorate_held_polls").await.expect("a metric");
         format!("{held:.0}").parse().expect("a whole number")
@@ -273,12 +273,12 @@ impl Client {
         flat(self.send(Method::GET, path, &[], String::new()).await)
     }
 
-    /// Any request whose parameters are in its path.
+    /// Sends a request without a body.
     pub(crate) async fn call(&self, method: &str, path: &str) -> Result<Answer> {
         flat(self.send(method.parse()?, path, &[], String::new()).await)
     }
 
-    /// The same under another name of the server, as a page in a browser may ask.
+    /// Sends a request without a body and with the given `Host` header, as a browser might.
     pub(crate) async fn call_as(&self, host: &str, method: &str, path: &str) -> Result<Answer> {
         flat(self.send(method.parse()?, path, &[("Host", host)], String::new()).await)
     }
@@ -287,7 +287,7 @@ impl Client {
         flat(self.send(Method::GET, path, headers, String::new()).await)
     }
 
-    /// Any request whose parameters are in its path, with headers.
+    /// Sends a request with headers and without a body.
     pub(crate) async fn call_with(
         &self,
         method: &str,
@@ -297,12 +297,12 @@ impl Client {
         flat(self.send(method.parse()?, path, headers, String::new()).await)
     }
 
-    /// A write whose parameters are in its path.
+    /// Sends a POST request with headers and without a body.
     pub(crate) async fn post_with(&self, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
         flat(self.send(Method::POST, path, headers, String::new()).await)
     }
 
-    /// A form of these pairs, encoded, with headers.
+    /// Sends a POST request with headers and an already encoded form body.
     pub(crate) async fn post_form(
         &self,
         path: &str,
@@ -312,7 +312,8 @@ impl Client {
         flat(self.send(Method::POST, path, headers, form.to_owned()).await)
     }
 
-    /// Past the patience for a write: a change of the members may take longer.
+    /// Sends a POST request with no timeout, because a membership change can take longer than a
+    /// write.
     pub(crate) async fn post_json(&self, path: &str, body: &str) -> Result<Answer> {
         flat(self.exchange(Method::POST, path, &[], body.to_owned()).await)
     }
@@ -326,7 +327,7 @@ impl Client {
     ) -> Result<Answer, NoAnswer> {
         let sent = self.exchange(method, path, headers, form);
         tokio::time::timeout(PATIENCE, sent).await.unwrap_or_else(|_| {
-            Err(NoAnswer::Lost(anyhow!("{path}: no answer within {PATIENCE:?}")))
+            Err(NoAnswer::Lost(anyhow!("{path}: no response within {PATIENCE:?}")))
         })
     }
 

@@ -1,4 +1,4 @@
-//! Several nodes that know each other.
+//! A test cluster: starts nodes and waits for leader election and convergence.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use super::node::{Node, Options, signal};
 use super::state::{RaftState, Role};
 use super::wait::{READY, wait_until};
 
-/// Clusters that run beside each other in one test process: on two cores they mostly wait for
-/// elections and time-outs.
+/// Limits the number of concurrent clusters in one test process. Four fit on two cores, because
+/// they mostly wait for elections and timeouts.
 static SLOTS: Semaphore = Semaphore::const_new(4);
 
-/// Nodes that were told of each other, running or not.
+/// Nodes configured as each other's peers. They may be running or stopped.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
-    /// None for a cluster that stands beside another in one test, which would wait for itself.
+    /// `None` for a test's second cluster. Waiting for a second permit could deadlock.
     _slot: Option<SemaphorePermit<'static>>,
 }
 
 impl Cluster {
-    /// `count` nodes, formed and ready.
+    /// Starts a cluster of `count` nodes and waits until it is ready.
     pub(crate) async fn start(count: usize) -> Self {
         Self::start_with(count, &Options::default()).await
     }
@@ -37,7 +37,7 @@ impl Cluster {
         cluster
     }
 
-    /// `count` nodes that have not started yet.
+    /// Creates `count` nodes without starting them.
     pub(crate) async fn prepare(count: usize, options: &Options) -> Self {
         let all = free_nodes(count);
         let peers: Vec<_> = all.iter().map(|own| own[0]).collect();
@@ -45,7 +45,7 @@ impl Cluster {
         Self { nodes, _slot: Some(SLOTS.acquire().await.expect("never closed")) }
     }
 
-    /// One node that was told of no peers, ready.
+    /// Starts a single node without `--peers` and waits until it is ready.
     pub(crate) async fn alone(options: &Options) -> Self {
         let mut cluster = Self::prepare_alone(options).await;
         cluster.start_all();
@@ -53,7 +53,7 @@ impl Cluster {
         cluster
     }
 
-    /// One node that was told of no peers and has not started yet.
+    /// Creates a single node without `--peers`, and does not start it.
     pub(crate) async fn prepare_alone(options: &Options) -> Self {
         Self {
             nodes: one_alone(options),
@@ -61,12 +61,12 @@ impl Cluster {
         }
     }
 
-    /// A second cluster in a test that has one: one node that was told of no peers, not started.
+    /// Creates a second, single-node cluster in the same test, and does not start it.
     pub(crate) fn beside(&self, options: &Options) -> Self {
         Self { nodes: one_alone(options), _slot: None }
     }
 
-    /// One more node, not started, which only joins.
+    /// Adds a `--join-only` node without starting it, and returns its index.
     pub(crate) fn grow(&mut self, options: &Options) -> usize {
         let own = free_nodes(1)[0];
         let peers: Vec<_> = self.nodes.iter().map(|node| node.peer_address()).collect();
@@ -86,12 +86,12 @@ impl Cluster {
         self.nodes[at].client()
     }
 
-    /// A client for each node, running or not.
+    /// Returns a client for each node, including stopped nodes.
     pub(crate) fn clients(&self) -> Vec<Client> {
         self.nodes.iter().map(|node| node.client().clone()).collect()
     }
 
-    /// Starts each node that does not run.
+    /// Starts every stopped node.
     pub(crate) fn start_all(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
             node.start();
@@ -99,21 +99,22 @@ impl Cluster {
     }
 
     pub(crate) fn kill_all(&mut self) {
-        // All are stopped first, so that none acts on the death of another.
+        // Pause all nodes first, so that none reacts to another's failure.
         if self.running().next().is_some() {
             signal("STOP", self.running());
         }
         self.nodes.iter_mut().for_each(Node::kill);
     }
 
-    /// Until each running node is ready.
+    /// Waits until every running node is ready.
     pub(crate) async fn ready(&self) {
         for node in self.running() {
             node.ready().await;
         }
     }
 
-    /// Until the cluster has the feature level of this release: the last that it writes by itself.
+    /// Waits until the cluster reaches this release's feature level, which is the last entry that a
+    /// new cluster writes on its own.
     pub(crate) async fn own_level(&self) {
         wait_until("the feature level of this release", READY, async || {
             (cluster_status(self.client(0)).await["featureLevel"] == FEATURE_LEVEL).then_some(())
@@ -121,7 +122,7 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until the running nodes agree on a leader among them, and says which.
+    /// Waits until the running nodes agree that one of them is the leader, and returns its index.
     pub(crate) async fn leader(&self) -> usize {
         wait_until("one leader that all running nodes follow", READY, async || {
             let states = self.states().await?;
@@ -138,15 +139,15 @@ impl Cluster {
         .await
     }
 
-    /// The running nodes that do not lead.
+    /// Returns the indexes of the running followers.
     pub(crate) async fn followers(&self) -> Vec<usize> {
         let leader = self.leader().await;
         let running = |at: &usize| self.nodes[*at].is_running();
         (0..self.nodes.len()).filter(|at| *at != leader).filter(running).collect()
     }
 
-    /// Waits until the running nodes have applied the same revision; whenever two of them are
-    /// at one revision their state hashes must be equal.
+    /// Waits until all running nodes have applied the same revision. Panics if two nodes at the
+    /// same revision have different state hashes.
     pub(crate) async fn agree(&self) -> RaftState {
         wait_until("one revision on all running nodes", READY, async || {
             let states = self.states().await?;
@@ -160,7 +161,7 @@ impl Cluster {
         .await
     }
 
-    /// The states of the running nodes, or nothing when one does not answer.
+    /// Returns the states of the running nodes, or `None` if one does not respond.
     pub(crate) async fn states(&self) -> Option<Vec<RaftState>> {
         let mut states = Vec::new();
         for node in self.running() {

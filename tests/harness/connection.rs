@@ -1,4 +1,4 @@
-//! HTTP/1.1 with connections kept and used again, straight over hyper.
+//! HTTP/1.1 connection pool built directly on hyper.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
@@ -17,18 +17,18 @@ use tokio_util::task::TaskTracker;
 #[derive(Debug)]
 pub(crate) struct Connections {
     address: SocketAddr,
-    /// The address that they leave from; none: as the system chooses.
+    /// Source address. With `None`, the operating system chooses it.
     from: Option<Ipv4Addr>,
     idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
     drivers: TaskTracker,
 }
 
-/// Why there is no answer.
+/// The reason why a request got no response.
 #[derive(Debug)]
 pub(crate) enum NoAnswer {
-    /// The server never saw the request.
+    /// The server did not receive the request.
     NotSent(anyhow::Error),
-    /// It may have seen it.
+    /// The server may have received the request.
     Lost(anyhow::Error),
 }
 
@@ -41,7 +41,7 @@ impl Connections {
         self.address
     }
 
-    /// Sends over an idle connection, or over a new one.
+    /// Sends a request over an idle connection, or over a new one if none is idle.
     pub(crate) async fn send(
         &self,
         request: Request<Full<Bytes>>,
@@ -64,7 +64,7 @@ impl Connections {
         Ok(Response::from_parts(head, body))
     }
 
-    /// Forgets the connections, whose server is gone.
+    /// Drops the idle connections, for example after the server has exited.
     pub(crate) fn forget(&self) {
         self.idle.lock().clear();
     }
@@ -91,7 +91,7 @@ impl Connections {
         stream.set_nodelay(true)?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         self.drivers.spawn(async move {
-            // Its error reaches whoever waits for an answer.
+            // The pending request receives any connection error.
             drop(pin!(connection).await);
         });
         Ok(sender)

@@ -1,5 +1,5 @@
-//! A client of the gRPC dialect as plain as can be: it sends what it is told, acknowledges what it
-//! is told to, and shows types and JSON.
+//! Minimal Nacos gRPC client. It sends requests and acknowledges pushes only when a test asks it
+//! to, and exposes raw type names and JSON.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,10 +24,10 @@ mod wire {
 use wire::Any;
 pub(crate) use wire::{Metadata, Payload};
 
-/// For one call: longer than a write waits for its majority.
+/// Timeout of one call. It is longer than the server's write deadline.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// A payload with this type and this body.
+/// Builds a payload of type `kind`.
 pub(crate) fn payload(kind: &str, body: impl Into<Vec<u8>>) -> Payload {
     let metadata = Metadata {
         r#type: kind.to_owned(),
@@ -38,7 +38,7 @@ pub(crate) fn payload(kind: &str, body: impl Into<Vec<u8>>) -> Payload {
     Payload { metadata: Some(metadata), body: Some(body) }
 }
 
-/// What came back: type and JSON.
+/// A response or push from the server: its type name and JSON body.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Told {
     pub(crate) kind: String,
@@ -63,7 +63,7 @@ impl Told {
     }
 }
 
-/// One connection and, once it is set up, its stream.
+/// One gRPC connection and, after setup, its bidirectional stream.
 #[derive(Debug)]
 pub(crate) struct GrpcClient {
     grpc: Grpc<Channel>,
@@ -72,7 +72,7 @@ pub(crate) struct GrpcClient {
 }
 
 impl GrpcClient {
-    /// A connection without a stream.
+    /// Connects without opening a stream.
     pub(crate) async fn connect(address: SocketAddr) -> Result<Self> {
         Self::over(Endpoint::from_shared(format!("http://{address}"))?).await
     }
@@ -81,29 +81,29 @@ impl GrpcClient {
         Ok(Self::by(endpoint.timeout(PATIENCE).connect().await?))
     }
 
-    /// Sets up a channel that was connected by other means.
+    /// Performs connection setup on an existing channel.
     pub(crate) async fn set_up_by(channel: Channel) -> Result<Self> {
         Self::by(channel).begin("Test:v1").await
     }
 
     fn by(channel: Channel) -> Self {
-        // Nobody listens until there is a stream.
+        // The sender is disconnected until a stream is opened.
         let (say, _) = mpsc::channel(1);
         let grpc = Grpc::new(channel).max_decoding_message_size(64 << 20);
         Self { grpc, say, told: None }
     }
 
-    /// A connection that is set up as clients do it.
+    /// Connects and performs connection setup as the Nacos SDKs do.
     pub(crate) async fn set_up(address: SocketAddr) -> Result<Self> {
         Self::set_up_as(address, "Test:v1").await
     }
 
-    /// The same for a client of this version.
+    /// Connects and performs connection setup with the given client version.
     pub(crate) async fn set_up_as(address: SocketAddr, version: &str) -> Result<Self> {
         Self::connect(address).await?.begin(version).await
     }
 
-    /// The same for a client that takes 16 MiB before it says that it takes more.
+    /// Connects with 16 MiB flow control windows and performs connection setup.
     pub(crate) async fn set_up_wide(address: SocketAddr) -> Result<Self> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
         let endpoint = endpoint.initial_stream_window_size(16 << 20);
@@ -121,7 +121,7 @@ impl GrpcClient {
         Ok(self)
     }
 
-    /// Opens the stream and says something on it.
+    /// Opens the bidirectional stream and sends `first` on it.
     pub(crate) async fn open_stream(&mut self, first: Payload) -> Result<()> {
         let (say, said) = mpsc::channel(64);
         say.send(first).await?;
@@ -129,34 +129,34 @@ impl GrpcClient {
         self.grpc.ready().await?;
         let path = PathAndQuery::from_static("/BiRequestStream/requestBiStream");
         let request = Request::new(ReceiverStream::new(said));
-        // No time-out: it is open for as long as the connection.
+        // No timeout: the stream stays open for the life of the connection.
         let opened = self.grpc.streaming(request, path, ProstCodec::default()).await?;
         self.told = Some(opened.into_inner());
         Ok(())
     }
 
-    /// Another stream of the same connection.
+    /// Returns a client that shares this connection and can open another stream.
     pub(crate) fn beside(&self) -> Self {
         let (say, _) = mpsc::channel(1);
         Self { grpc: self.grpc.clone(), say, told: None }
     }
 
-    /// For what is said on the stream while something is asked.
+    /// Returns a sender for writing to the stream while a unary call is in flight.
     pub(crate) fn speaker(&self) -> mpsc::Sender<Payload> {
         self.say.clone()
     }
 
-    /// Ends our half of the stream.
+    /// Half-closes the stream.
     pub(crate) fn close_half(&mut self) {
         (self.say, _) = mpsc::channel(1);
     }
 
-    /// Says something on the stream.
+    /// Sends a payload on the stream.
     pub(crate) async fn say(&self, payload: Payload) -> Result<()> {
         Ok(self.say.send(payload).await?)
     }
 
-    /// One call: the raw outcome.
+    /// Makes a unary call to `path` and returns the raw result.
     pub(crate) async fn call(
         &mut self,
         path: &'static str,
@@ -169,7 +169,7 @@ impl GrpcClient {
         Ok(call.await.map_err(told)?.into_inner())
     }
 
-    /// One request of whoever has this token.
+    /// Sends a request with an access token.
     pub(crate) async fn ask_as(&mut self, token: &str, kind: &str, body: &Value) -> Result<Told> {
         let mut payload = payload(kind, body.to_string());
         if let Some(metadata) = &mut payload.metadata {
@@ -180,25 +180,25 @@ impl GrpcClient {
         Ok(Told::of(answer))
     }
 
-    /// One request as bytes.
+    /// Sends a request with a raw body.
     pub(crate) async fn ask_bytes(&mut self, kind: &str, body: &[u8]) -> Result<Told> {
         let answer = self.call("/Request/request", payload(kind, body)).await;
         let answer = answer.map_err(|(code, text)| anyhow::anyhow!("{code:?}: {text}"))?;
         Ok(Told::of(answer))
     }
 
-    /// One request.
+    /// Sends a request with a JSON body.
     pub(crate) async fn ask(&mut self, kind: &str, body: &Value) -> Result<Told> {
         self.ask_bytes(kind, body.to_string().as_bytes()).await
     }
 
-    /// What the server says next on the stream; nothing when it ended well.
+    /// Returns the next message on the stream, or `None` if the stream ended without an error.
     pub(crate) async fn next(&mut self) -> Result<Option<Told>> {
         let told = self.told.as_mut().context("no stream")?;
         Ok(told.message().await?.map(Told::of))
     }
 
-    /// The next push of one type, acknowledged; others are acknowledged and passed over.
+    /// Returns the next push of type `kind`. Acknowledges it and all pushes that it skips.
     pub(crate) async fn pushed(&mut self, kind: &str) -> Result<Told> {
         loop {
             let told = self.next().await?.context("the stream ended")?;
@@ -230,7 +230,7 @@ impl GrpcClient {
         Ok(Some(told.body["content"].as_str().context("a content")?.to_owned()))
     }
 
-    /// Listens to keys with these md5s; the data ids of those that differ.
+    /// Listens to keys with the given MD5s, and returns the data IDs whose MD5 differs.
     pub(crate) async fn listen(&mut self, keys: &[(&Key, &str)]) -> Result<Vec<String>> {
         let contexts: Vec<Value> = keys
             .iter()

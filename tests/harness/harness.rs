@@ -1,8 +1,8 @@
-//! Real nodes for tests: each is a child process of the built binary, on a loopback address and
-//! in a directory of its own, and dies with the test.
+//! Test harness that runs real nodes. Each node is a child process of the built binary, with its
+//! own loopback address and directory, and is killed when the test ends.
 //!
-//! A test target takes it in with `#[path = "../harness/harness.rs"] mod harness;`. When a test
-//! fails, the end of each node's log is printed and its directory is kept.
+//! A test target includes it with `#[path = "../harness/harness.rs"] mod harness;`. When a test
+//! fails, the harness prints the tail of each node's log and keeps its directory.
 
 #![allow(dead_code, unused_imports, reason = "each target uses its own part of the harness")]
 

@@ -1,4 +1,4 @@
-//! One node: a child process with a directory and addresses that outlive its restarts.
+//! A test node: a child process whose directory and addresses persist across restarts.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -17,7 +17,7 @@ pub(crate) const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
 const LOG_LINES_SHOWN: usize = 80;
 
-/// Flags beyond addresses and data directory.
+/// `quorate serve` flags other than the addresses and the data directory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options {
     flags: Vec<String>,
@@ -30,28 +30,28 @@ impl Options {
         self
     }
 
-    /// A flag without a value, or with one behind `=`.
+    /// Adds a flag that has no value or is written as `--flag=value`.
     #[must_use]
     pub(crate) fn switch(mut self, flag: &str) -> Self {
         self.flags.push(flag.to_owned());
         self
     }
 
-    /// For tests that remember who leads: a heartbeat that comes late on a busy machine costs no
-    /// election.
+    /// Lengthens the election timeout, so that a late heartbeat on a busy machine does not change
+    /// the leader.
     #[must_use]
     pub(crate) fn steady(self) -> Self {
         self.with("--election-min", "2s").with("--election-max", "4s")
     }
 
-    /// For tests in which no write may fail: on a busy machine one may take longer than 5 s. Clients
-    /// wait for 10 s.
+    /// Lengthens the write deadline, for tests in which no write may fail. On a busy machine a
+    /// write can take more than the default 5 s. Clients time out after 10 s.
     #[must_use]
     pub(crate) fn patient(self) -> Self {
         self.with("--proposal-deadline", "9s")
     }
 
-    /// Snapshots after a few hundred KiB, and a log that keeps little behind them.
+    /// Returns options that take a snapshot every 256 KiB and retain little of the log.
     #[must_use]
     pub(crate) fn small_log() -> Self {
         Self::default()
@@ -61,7 +61,7 @@ impl Options {
     }
 }
 
-/// Sends a signal to running nodes, to all of them at one moment.
+/// Sends a signal to several running nodes at the same moment.
 pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) {
     let mut kill = Command::new("kill");
     kill.arg(format!("-{name}"));
@@ -71,7 +71,7 @@ pub(crate) fn signal<'a>(name: &str, nodes: impl IntoIterator<Item = &'a Node>) 
     assert!(kill.status().expect("kill runs").success(), "{kill:?}");
 }
 
-/// Takes away what whoever runs the tests has set for nodes of their own.
+/// Removes inherited `QUORATE_*` environment variables from `command`.
 pub(crate) fn without_settings(command: &mut Command) -> &mut Command {
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"QUORATE_") {
@@ -81,12 +81,12 @@ pub(crate) fn without_settings(command: &mut Command) -> &mut Command {
     command
 }
 
-/// A node, running or not.
+/// A node that may be running or stopped.
 #[derive(Debug)]
 pub(crate) struct Node {
     root: TempDir,
     binary: PathBuf,
-    /// What runs the binary, if not the system alone.
+    /// Command prefix that runs the binary. Empty to run it directly.
     wrapper: Vec<String>,
     crash_at: Option<String>,
     flags: Vec<String>,
@@ -97,7 +97,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// A node that has not started yet. Without peers it founds a cluster of one.
+    /// Creates a node without starting it. Without peers, it bootstraps a single-node cluster.
     pub(crate) fn new(
         [peer, http, grpc]: [SocketAddr; 3],
         peers: &[SocketAddr],
@@ -139,12 +139,12 @@ impl Node {
         &self.client
     }
 
-    /// Its address as the cluster names it.
+    /// Returns the peer address as it appears in the membership.
     pub(crate) fn peer(&self) -> String {
         self.peer.to_string()
     }
 
-    /// Where it speaks gRPC.
+    /// Returns the gRPC address.
     pub(crate) const fn grpc(&self) -> SocketAddr {
         self.grpc
     }
@@ -157,7 +157,7 @@ impl Node {
         self.root.path().join("data")
     }
 
-    /// What all its processes so far have printed.
+    /// Returns the combined output of all of this node's processes so far.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.log_path()).unwrap_or_default()
     }
@@ -166,7 +166,7 @@ impl Node {
         self.child.is_some()
     }
 
-    /// Sets a flag of the starts to come, in place of what it was.
+    /// Sets or replaces a flag for future starts.
     pub(crate) fn set_flag(&mut self, flag: &str, value: &str) {
         if let Some(at) = self.flags.iter().position(|known| known == flag) {
             self.flags.splice(at..at + 2, [flag.to_owned(), value.to_owned()]);
@@ -175,31 +175,31 @@ impl Node {
         }
     }
 
-    /// Another binary than the one under test for the starts to come.
+    /// Uses another binary for future starts.
     pub(crate) fn set_binary(&mut self, path: &str) {
         self.binary = PathBuf::from(path);
     }
 
-    /// The binary under test again.
+    /// Uses the binary under test for future starts.
     pub(crate) fn set_new_binary(&mut self) {
         self.set_binary(QUORATE);
     }
 
-    /// A command whose arguments the binary and its own become, for the starts to come. It must
-    /// become the binary, not run it beside itself.
+    /// Sets a command prefix for future starts. The wrapper must `exec` the binary rather than fork
+    /// it.
     pub(crate) fn set_wrapper(&mut self, wrapper: Vec<String>) {
         self.wrapper = wrapper;
     }
 
-    /// Where the starts to come crash (`quorate_core::crash`).
+    /// Sets the failpoint at which future starts crash (`quorate_core::crash`).
     pub(crate) fn crash_at(&mut self, point: Option<&str>) {
         self.crash_at = point.map(str::to_owned);
     }
 
-    /// Starts a process on whatever the data directory holds.
+    /// Starts a process on the existing data directory.
     pub(crate) fn start(&mut self) {
         assert!(self.child.is_none(), "started twice");
-        // What an earlier process wrote there must not be taken for this one's.
+        // Do not mistake the previous process's ports for those of this one.
         drop(fs::remove_file(self.data().join("ports.json")));
         let mut log = self.open_log();
         writeln!(log, "---- start {}", self.flags.join(" ")).expect("a log line");
@@ -225,12 +225,12 @@ impl Node {
         self.child = Some(child);
     }
 
-    /// The running process's id.
+    /// Returns the ID of the running process.
     pub(crate) fn id(&self) -> u32 {
         self.child.as_ref().expect("a running node").id()
     }
 
-    /// Memory that the process has, in bytes.
+    /// Returns the process's resident set size in bytes.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let id = self.id();
         let status =
@@ -240,7 +240,7 @@ impl Node {
         pages.and_then(|kib| kib.parse::<u64>().ok()).expect("its resident size") * 1024
     }
 
-    /// Until it knows a leader and has caught up.
+    /// Waits until the node knows a leader and has caught up.
     pub(crate) async fn ready(&self) {
         wait_until("readiness", READY, async || {
             self.assert_alive();
@@ -249,16 +249,16 @@ impl Node {
         .await;
     }
 
-    /// Until its HTTP listener answers; it may know no leader.
+    /// Waits until the node responds over HTTP. It may not know a leader yet.
     pub(crate) async fn answering(&self) {
-        wait_until("an answer over HTTP", READY, async || {
+        wait_until("an HTTP response", READY, async || {
             self.assert_alive();
             self.client.state().await.ok().map(drop)
         })
         .await;
     }
 
-    /// SIGKILL; it is gone when this returns.
+    /// Sends SIGKILL and waits for the process to exit.
     pub(crate) fn kill(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         drop(child.kill());
@@ -271,10 +271,10 @@ impl Node {
         signal(name, [self]);
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit on its own.
     pub(crate) async fn exit(&mut self, deadline: Duration) -> ExitStatus {
         let mut child = self.child.take().expect("a running node");
-        let ended = wait_until("the end of the process", deadline, || {
+        let ended = wait_until("the process to exit", deadline, || {
             std::future::ready(child.try_wait().expect("a child of this process"))
         });
         let status = ended.await;
@@ -282,14 +282,14 @@ impl Node {
         status
     }
 
-    /// SIGTERM, and the promised end: code 0 within 10 s.
+    /// Sends SIGTERM and asserts the documented shutdown: exit code 0 within 10 s.
     pub(crate) async fn stop(&mut self) {
         self.signal("TERM");
         let status = self.exit(Duration::from_secs(10)).await;
         assert!(status.success(), "SIGTERM ended with {status}");
     }
 
-    /// Other addresses for the starts to come.
+    /// Changes the addresses for future starts.
     pub(crate) fn move_to(&mut self, [peer, http, grpc]: [SocketAddr; 3]) {
         self.set_flag("--peer-listen", &peer.to_string());
         self.set_flag("--http-listen", &http.to_string());
@@ -299,7 +299,7 @@ impl Node {
         self.client = Client::new(http);
     }
 
-    /// A copy of everything it has on disk, to be put back with [`Node::restore`].
+    /// Copies the data directory, for later use with [`Node::restore`].
     pub(crate) fn copy(&self, name: &str) -> PathBuf {
         let copy = self.root.path().join(name);
         let copied = Command::new("cp").arg("-a").arg(self.data()).arg(&copy).status();
@@ -307,24 +307,24 @@ impl Node {
         copy
     }
 
-    /// Puts a copy in the place of what it has on disk.
+    /// Replaces the data directory with a copy.
     pub(crate) fn restore(&mut self, copy: &Path) {
         self.wipe();
         fs::rename(copy, self.data()).expect("a rename");
     }
 
-    /// Takes everything it had on disk away.
+    /// Deletes the data directory.
     pub(crate) fn wipe(&mut self) {
-        assert!(self.child.is_none(), "wiped while it runs");
+        assert!(self.child.is_none(), "cannot wipe a running node");
         fs::remove_dir_all(self.data()).expect("its data directory");
     }
 
     fn assert_alive(&self) {
-        // A child that has ended is a zombie until it is waited for.
+        // A child that has exited remains a zombie until it is reaped.
         let pid = self.id();
         let status = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let state = status.rsplit_once(") ").map_or("gone", |(_, rest)| rest);
-        assert!(!state.starts_with(['Z', 'X', 'g']), "the node ended:\n{}", self.log_end());
+        assert!(!state.starts_with(['Z', 'X', 'g']), "the node exited:\n{}", self.log_end());
     }
 
     fn log_path(&self) -> PathBuf {

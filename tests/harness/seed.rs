@@ -1,8 +1,8 @@
-//! Random choices that a failing test can repeat.
+//! Seeded random number generator, so that a failing test can be reproduced.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A xorshift generator. Its first value is printed, and `QUORATE_SEED` sets it.
+/// A xorshift generator. The seed is printed and can be set with `QUORATE_SEED`.
 #[derive(Debug)]
 pub(crate) struct Seed(u64);
 
@@ -17,7 +17,7 @@ impl Seed {
         Self(seed.max(1))
     }
 
-    /// One that goes on from another's number.
+    /// Creates a generator from an explicit seed.
     pub(crate) fn of(seed: u64) -> Self {
         Self(seed.max(1))
     }
@@ -29,12 +29,12 @@ impl Seed {
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
     }
 
-    /// A number below `bound`.
+    /// Returns a number below `bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.next() % u64::try_from(bound).unwrap()).unwrap()
     }
 
-    /// The numbers 0 to `count` in some order.
+    /// Returns a random permutation of `0..count`.
     pub(crate) fn order(&mut self, count: usize) -> Vec<usize> {
         let mut order: Vec<usize> = (0..count).collect();
         for last in (1..count).rev() {

@@ -1,4 +1,4 @@
-//! What `GET /nacos/v1/ns/raft/state` tells about a node.
+//! The response of `GET /nacos/v1/ns/raft/state`.
 
 use serde::Deserialize;
 
@@ -21,7 +21,7 @@ pub(crate) struct RaftState {
     pub(crate) config_count: u64,
 }
 
-/// A member as that node knows it.
+/// A member, as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PeerState {

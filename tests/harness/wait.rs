@@ -1,4 +1,4 @@
-//! Waiting for a state with a deadline: the only kind of waiting that tests do.
+//! Helpers that wait for a condition with a deadline. Tests use them instead of sleeping.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -10,7 +10,7 @@ pub(crate) const READY: Duration = Duration::from_secs(30);
 
 const EVERY: Duration = Duration::from_millis(20);
 
-/// Asks every 20 ms until the condition gives a value; past the deadline the test fails.
+/// Polls `condition` every 20 ms until it returns a value. Panics after `deadline`.
 #[track_caller]
 pub(crate) fn wait_until<T, F>(
     what: &str,
@@ -27,28 +27,35 @@ where
             if let Some(value) = condition().await {
                 return value;
             }
-            assert!(started.elapsed() < deadline, "{caller}: not within {deadline:?}: {what}");
+            assert!(
+                started.elapsed() < deadline,
+                "{caller}: timed out after {deadline:?} waiting for {what}"
+            );
             tokio::time::sleep(EVERY).await;
         }
     }
 }
 
-/// Asks every 20 ms and fails the test when the condition is false once in that time. For what
-/// must not happen: no event announces it.
+/// Asserts every 20 ms, for the duration `time`, that `condition` holds. Use it to check that
+/// something does not happen, since there is no event to wait for.
 pub(crate) async fn stays<F>(what: &str, time: Duration, mut condition: impl FnMut() -> F)
 where
     F: Future<Output = bool>,
 {
     let started = Instant::now();
     while started.elapsed() < time {
-        assert!(condition().await, "did not stay: {what} (after {:?})", started.elapsed());
+        assert!(
+            condition().await,
+            "condition no longer holds: {what} (after {:?})",
+            started.elapsed()
+        );
         tokio::time::sleep(EVERY).await;
     }
 }
 
-/// Asks every 20 ms until the answer is this one; past the deadline the test fails and shows the last.
-/// For what is put together from the answers of several nodes: one that the machine gives no time is
-/// left out.
+/// Polls every 20 ms until the result equals `want`. After the deadline, panics with the last
+/// result. Use it for results aggregated from several nodes, which omit a node that responds too
+/// slowly.
 #[track_caller]
 pub(crate) fn until_is<T: PartialEq + Debug, F: Future<Output = T>>(
     want: T,
@@ -62,14 +69,14 @@ pub(crate) fn until_is<T: PartialEq + Debug, F: Future<Output = T>>(
             if got == want {
                 return;
             }
-            assert!(started.elapsed() < READY, "{caller}: {got:?}, not {want:?}");
+            assert!(started.elapsed() < READY, "{caller}: got {got:?}, expected {want:?}");
             tokio::time::sleep(EVERY).await;
         }
     }
 }
 
-/// Awaits an event and tells how long it took, and how late this machine was at worst meanwhile in
-/// waking who sleeps for 10 ms: a bound on the time may be passed by that.
+/// Awaits `event` and returns its output, the elapsed time, and the worst scheduling delay of a 10
+/// ms timer in that time. Add the delay to any upper bound on the elapsed time.
 pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Duration) {
     let (begun, mut late) = (tokio::time::Instant::now(), Duration::ZERO);
     let mut event = pin!(event);
@@ -87,7 +94,7 @@ pub(crate) async fn timed<T>(event: impl Future<Output = T>) -> (T, Duration, Du
     }
 }
 
-/// Awaits one event; past the deadline the test fails.
+/// Awaits `event`. Panics after `deadline`.
 #[track_caller]
 pub(crate) fn within<T>(
     what: &str,
@@ -98,6 +105,6 @@ pub(crate) fn within<T>(
     async move {
         tokio::time::timeout(deadline, event)
             .await
-            .unwrap_or_else(|_| panic!("{caller}: not within {deadline:?}: {what}"))
+            .unwrap_or_else(|_| panic!("{caller}: timed out after {deadline:?} waiting for {what}"))
     }
 }

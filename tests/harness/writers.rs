@@ -1,7 +1,9 @@
-//! Writers that keep book of what was acknowledged, and the comparison with what is there.
+//! Background writers that record which writes were acknowledged, and a check of that record
+//! against a node.
 //!
-//! Each key has one writer, and a key whose write had an unknown outcome is not written again:
-//! such a write may still take effect later, so a further one would leave two right answers.
+//! Each key has one writer. After a write with an unknown outcome, the key is not written again:
+//! that write may still take effect later, so another write would make the expected value
+//! ambiguous.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,12 +16,12 @@ use super::client::{Client, Key, Outcome};
 use super::wait::wait_until;
 
 const WRITES_PER_KEY: u64 = 25;
-/// Each so many-th write removes its key.
+/// Every nth write deletes its key.
 const REMOVE_EVERY: u64 = 10;
-/// A writer that was refused asks the next node after this, as a client would.
+/// Delay before a writer tries the next node after a rejected write, as a real client would.
 const BACK_OFF: Duration = Duration::from_millis(20);
 
-/// Tasks that write over all nodes until they are told to stop.
+/// Tasks that write through all nodes until they are stopped.
 #[derive(Debug)]
 pub(crate) struct Writers {
     book: Arc<Book>,
@@ -41,19 +43,19 @@ struct Progress {
     longest: Duration,
 }
 
-/// A value, or `None` for a key that is not there.
+/// A key's content, or `None` if the key does not exist.
 type Value = Option<String>;
 
-/// What a key's writer knows.
+/// The expected state of one key.
 #[derive(Debug)]
 struct Written {
     key: Key,
     acknowledged: Value,
-    /// A last write whose outcome is unknown.
+    /// The value of the last write, if its outcome is unknown.
     perhaps: Option<Value>,
 }
 
-/// What all writers know.
+/// The expected state of all keys, and write statistics.
 #[derive(Debug)]
 pub(crate) struct History {
     keys: Vec<Written>,
@@ -84,7 +86,7 @@ impl Writers {
         self.book.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits for so many more acknowledged writes.
+    /// Waits for `writes` more acknowledged writes.
     pub(crate) async fn progress(&self, writes: u64, deadline: Duration) {
         let goal = self.acknowledged() + writes;
         let what = format!("{writes} more acknowledged writes");
@@ -110,14 +112,15 @@ impl Writers {
 }
 
 impl History {
-    /// Reads every key back at this node.
+    /// Reads every key from `client`'s node and asserts that it has an expected value.
     pub(crate) async fn check(&self, client: &Client) {
         for Written { key, acknowledged, perhaps } in &self.keys {
             let found = client.read(key).await;
             let right = found == *acknowledged || perhaps.as_ref() == Some(&found);
             assert!(
                 right,
-                "{key:?} at {}: found {found:?}, acknowledged {acknowledged:?}, perhaps {perhaps:?}",
+                "{key:?} at {}: found {found:?}, acknowledged {acknowledged:?}, unconfirmed \
+                 {perhaps:?}",
                 client.address()
             );
         }
@@ -126,7 +129,8 @@ impl History {
 
 async fn write(writer: usize, clients: Vec<Client>, book: Arc<Book>) -> Vec<Written> {
     let mut keys = Vec::new();
-    // A key that was never written is in no book: an earlier writer of this number may have had it.
+    // Record a key only once it is written: an earlier writer with the same number may have used
+    // it.
     let mut open: Option<Written> = None;
     let (mut turn, mut writes) = (writer, 0);
     while !book.stopped.load(Ordering::Relaxed) {
@@ -172,7 +176,7 @@ impl Book {
                 self.refused.fetch_add(1, Ordering::Relaxed);
             }
             Outcome::Unknown(why) => {
-                assert!(!why.starts_with("403 "), "a writer may not write: {why}");
+                assert!(!why.starts_with("403 "), "write was denied: {why}");
                 self.unknown.fetch_add(1, Ordering::Relaxed);
                 println!("unknown: {why}");
             }

@@ -1,4 +1,4 @@
-//! One request and its answer over a connection of their own, as bytes.
+//! Sends one raw HTTP request on a new connection and reads the raw response.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,20 +10,20 @@ use tokio::time::timeout;
 use super::harness::timed;
 use super::vector::{Answer, Send};
 
-/// Longer than any vector may be held.
+/// Longer than any vector's long poll is held.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// Sends and reads the whole answer.
+/// Sends a vector's request and reads the complete response.
 pub(crate) async fn exchange(address: SocketAddr, send: &Send) -> Answer {
     exchange_bytes(address, &request(address, send)).await
 }
 
-/// The same with a request that is no text.
+/// Sends a request given as bytes and reads the complete response.
 pub(crate) async fn exchange_bytes(address: SocketAddr, request: &[u8]) -> Answer {
     let exchanged = timeout(PATIENCE, send_and_read(address, request)).await;
     exchanged.unwrap_or_else(|_| {
         let line = String::from_utf8_lossy(request).lines().next().unwrap_or_default().to_owned();
-        panic!("no answer to {line}")
+        panic!("no response to {line}")
     })
 }
 
@@ -36,30 +36,31 @@ async fn send_and_read(address: SocketAddr, request: &[u8]) -> Answer {
 }
 
 async fn answered(stream: &mut TcpStream, request: &[u8]) -> Answer {
-    stream.write_all(request).await.expect("the request is taken");
+    stream.write_all(request).await.expect("the request is sent");
     let mut bytes = Vec::new();
     let head_end = loop {
         if let Some(at) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
             break at;
         }
-        let read = stream.read_buf(&mut bytes).await.expect("an answer");
-        assert_ne!(read, 0, "the answer breaks off: {:?}", String::from_utf8_lossy(&bytes));
+        let read = stream.read_buf(&mut bytes).await.expect("a response");
+        assert_ne!(read, 0, "truncated response: {:?}", String::from_utf8_lossy(&bytes));
     };
-    let head = String::from_utf8(bytes[..head_end].to_vec()).expect("a head of text");
+    let head = String::from_utf8(bytes[..head_end].to_vec()).expect("UTF-8 headers");
     let mut answer = read_head(&head);
     let length: usize =
         answer.header("Content-Length").expect("a length").parse().expect("a number");
     let mut body = bytes.split_off(head_end + 4);
     while body.len() < length {
         let read = stream.read_buf(&mut body).await.expect("the body");
-        assert_ne!(read, 0, "the body breaks off after {} of {length} bytes", body.len());
+        assert_ne!(read, 0, "body truncated after {} of {length} bytes", body.len());
     }
-    assert_eq!(body.len(), length, "nothing follows the body");
+    assert_eq!(body.len(), length, "unexpected bytes after the body");
     answer.body = body;
     answer
 }
 
-/// Whether the server ends the connection; one that is to stay open answers a probe.
+/// Returns whether the server closes the connection. A connection that should stay open is tested
+/// with a second request.
 async fn closes(stream: &mut TcpStream, answer: &Answer) -> bool {
     if answer.header("Connection") != Some("close") {
         let probe = b"GET /nacos/v1/console/health/liveness HTTP/1.1\r\nHost: probe\r\n\r\n";
@@ -89,7 +90,7 @@ fn request(address: SocketAddr, send: &Send) -> Vec<u8> {
     bytes
 }
 
-/// `<x*3>` → `xxx`, `<k:y*3>` → `k0yk1yk2y`.
+/// Expands repetition patterns: `<x*3>` becomes `xxx`, and `<k:y*3>` becomes `k0yk1yk2y`.
 fn expand(text: &str) -> String {
     let Some((before, rest)) = text.split_once('<') else { return text.to_owned() };
     let (pattern, after) = rest.split_once('>').expect("a closed pattern");

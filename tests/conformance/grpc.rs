@@ -1,11 +1,16 @@
-//! The gRPC dialect's vectors: JSON bytes in, type and JSON bytes out.
+//! Runs the gRPC vectors: sends JSON bytes and compares the type and JSON bytes of the response.
 //!
-//! Each vector is a connection of its own. A step is one of: `call` (a request type, with `body`,
-//! or `hex` for bytes that are no text) whose answer has `type` and `answer`; `setup` (the body of
-//! a setup on a new stream); `say` (a type, with `body`, on the stream); `told` (the type of the
-//! next push, whose body is like `answer`); `path` (a call elsewhere) and `ends` with their status
-//! and text. In `answer`, `*` stands for anything and `?` for one character; in `body`, `<x*3>`
-//! stands for `xxx`.
+//! Each vector uses its own connection. A step is one of:
+//!
+//! - `call`: sends a request of this type with `body` (or `hex` for binary data), and expects
+//!   `type` and `answer`.
+//! - `setup`: opens a new stream and sends this setup body.
+//! - `say`: sends a message of this type with `body` on the stream.
+//! - `told`: expects a push of this type whose body matches `answer`.
+//! - `path`: calls another gRPC method, and expects `status` and `text`.
+//! - `ends`: expects the stream to end with this status.
+//!
+//! In `answer`, `*` matches any string and `?` one character. In `body`, `<x*3>` expands to `xxx`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -25,7 +30,7 @@ const SOON: Duration = Duration::from_secs(5);
 struct Vector {
     source: String,
     what: String,
-    /// Set up before the first step, as clients do it.
+    /// Whether to perform connection setup before the first step, as SDKs do.
     #[serde(default = "yes")]
     registered: bool,
     steps: Vec<Step>,
@@ -91,7 +96,11 @@ async fn run_step(named: &str, step: &Step, client: &mut GrpcClient) {
         let told = told.unwrap_or_else(|error| panic!("{named}: {error:#}"));
         assert_eq!(told.kind, step.r#type, "{named}: {}", told.text);
         let short: String = told.text.chars().take(600).collect();
-        assert!(is_like(&told.text, &step.answer), "{named}: {short}, not {}", step.answer);
+        assert!(
+            is_like(&told.text, &step.answer),
+            "{named}: got {short}, expected {}",
+            step.answer
+        );
     }
     if let Some(setup) = &step.setup {
         let setup = payload("ConnectionSetupRequest", setup.as_str());
@@ -106,7 +115,12 @@ async fn run_step(named: &str, step: &Step, client: &mut GrpcClient) {
     if let Some(kind) = &step.told {
         let told = within(named, SOON, client.next()).await.expect("a push").expect("a push");
         assert_eq!(&told.kind, kind, "{named}: {}", told.text);
-        assert!(is_like(&told.text, &step.answer), "{named}: {}, not {}", told.text, step.answer);
+        assert!(
+            is_like(&told.text, &step.answer),
+            "{named}: got {}, expected {}",
+            told.text,
+            step.answer
+        );
         client.acknowledge(&told).await.expect("a stream");
     }
     if let Some(path) = &step.path {
@@ -134,7 +148,7 @@ async fn grpc_requests_and_pushes() {
     let address = cluster.nodes()[0].grpc();
     let (mut running, mut failed) = (JoinSet::new(), 0);
     for vector in vectors {
-        // In a task of its own, so that one that fails does not hide those after it.
+        // Each vector runs in its own task, so that a failure does not hide later ones.
         running.spawn(async move { run(&vector, address).await });
         failed += usize::from(running.join_next().await.is_some_and(|ended| ended.is_err()));
     }

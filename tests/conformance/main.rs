@@ -1,12 +1,15 @@
-//! Do we speak the protocol? Requests as bytes, answers compared byte for byte with what the
-//! reference gives (`vectors/*.json`).
+//! Protocol conformance tests. They send raw requests and compare the responses byte for byte with
+//! those of Nacos (`vectors/*.json`).
 //!
-//! A vector is a list of steps: `send`, then `expect`. In `form`, `path` and `body`, `<x*3>`
-//! stands for `xxx` and `<k:y*3>` for `k0y k1y k2y` without the spaces. In `headers` and
-//! `body_like`, `*` stands for anything and `?` for one character; `body` is exact. Expected
-//! headers come in this order, others may stand between them, unless `any_order` is set.
-//! `while_held` are steps sent once the server holds the poll, `beside` steps sent together with
-//! it; `took_ms` is how long the answer may take.
+//! A vector is a list of steps, each with `send` and `expect`.
+//!
+//! - In `form`, `path` and `body`, `<x*3>` expands to `xxx` and `<k:y*3>` to `k0yk1yk2y`.
+//! - In `headers` and `body_like`, `*` matches any string and `?` one character. `body` is exact.
+//! - Expected headers must appear in order unless `any_order` is set. Other headers may appear
+//!   between them.
+//! - `while_held` steps are sent once the server holds the long poll. `beside` steps are sent
+//!   concurrently with the request.
+//! - `took_ms` is the allowed range of the response time.
 
 #![cfg(test)]
 
@@ -29,7 +32,7 @@ use vector::{Step, Vector};
 /// Longer than the server may take to stop.
 const HOLD: Duration = Duration::from_secs(30);
 
-/// Runs the vectors of one file one after the other against a node of its own.
+/// Runs the vectors of one file sequentially against a new node.
 async fn check(file: &str) {
     let cluster = Cluster::alone(&Options::default()).await;
     for vector in &Vector::load(file) {
@@ -37,7 +40,7 @@ async fn check(file: &str) {
     }
 }
 
-/// The same with the routes of v1's and v2's administrators and consoles switched off.
+/// Runs the vectors of one file with the v1 and v2 admin and console routes disabled.
 async fn check_switched_off(file: &str) {
     let off = Options::default()
         .switch("--compatibility-console=false")
@@ -72,11 +75,14 @@ async fn run_step(named: &str, step: &Step, client: &Client) {
     step.expect.compare(named, &answer);
     if let Some([least, most]) = step.took_ms {
         let [took, late] = [answer.took, answer.late].map(|it| it.as_millis());
-        assert!((least..=most + late).contains(&took), "{named}: took {took} ms, {late} ms late");
+        assert!(
+            (least..=most + late).contains(&took),
+            "{named}: took {took} ms with a scheduling delay of {late} ms"
+        );
     }
 }
 
-/// An address is all that an exchange needs; a poll may be on its way while others are.
+/// Runs vectors concurrently, each with its own client, so that their long polls overlap.
 async fn at_once(vectors: Vec<Vector>, client: &Client) {
     let address: SocketAddr = client.address();
     let mut running = JoinSet::new();
@@ -85,7 +91,7 @@ async fn at_once(vectors: Vec<Vector>, client: &Client) {
         running.spawn(async move { run(&vector, &client).await });
     }
     while let Some(ended) = running.join_next().await {
-        ended.expect("a vector holds");
+        ended.expect("a vector passes");
     }
 }
 
@@ -160,7 +166,10 @@ async fn polls_that_are_held() {
         let (told, took, late) =
             timed(client.poll(&[Probe::absent(&Key::new("h"))], time_out)).await;
         assert_eq!(told.expect("an answer").text(), "");
-        assert!(took < time_out + late, "after {took:?}, {late:?} late: its client has given up");
+        assert!(
+            took < time_out + late,
+            "the client would have timed out: took {took:?} with a scheduling delay of {late:?}"
+        );
     };
     tokio::join!(at_once(Vector::load("holds"), client), in_time);
 }

@@ -1,5 +1,5 @@
-//! What vectors cannot say of naming: what time does to instances that send beats, and that any node
-//! takes any client's requests.
+//! Naming behavior that vectors cannot express: heartbeat expiry, and serving any client from any
+//! node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ async fn until(client: &Client, what: &str, path: &str, holds: &str) {
         .await;
 }
 
-/// Vectors 54 to 58, with shorter times than an instance has that names none.
+/// Covers vectors 54 to 58, with shorter timeouts than the defaults.
 #[tokio::test]
 async fn naming_without_beats() {
     let cluster = Cluster::alone(&Options::default()).await;
@@ -39,9 +39,15 @@ async fn naming_without_beats() {
     until(client, "no healthy instance", &format!("{list}&healthyOnly=true"), "\"hosts\":[]").await;
     let want = "{\"clientBeatInterval\":100,\"code\":10200,\"lightBeatEnabled\":true}";
     assert_eq!(ask(client, "PUT", beat).await, want);
-    assert!(ask(client, "GET", list).await.contains("\"healthy\":true"), "a beat heals at once");
+    assert!(
+        ask(client, "GET", list).await.contains("\"healthy\":true"),
+        "a heartbeat must restore health immediately"
+    );
     until(client, "no instance", list, "\"hosts\":[]").await;
-    assert!(ask(client, "PUT", beat).await.contains("20404"), "it is forgotten");
+    assert!(
+        ask(client, "PUT", beat).await.contains("20404"),
+        "the instance must have been deleted"
+    );
 }
 
 #[tokio::test]
@@ -65,7 +71,7 @@ async fn naming_at_any_of_three_nodes() {
     let told = subscriber.ask("SubscribeServiceRequest", &body).await.expect("an answer");
     assert!(told.is_success(), "{told:?}");
     let path = "/v1/ns/service/subscribers?serviceName=s";
-    // Of the nodes that answer in time.
+    // The result includes only nodes that respond in time.
     until(third, "the subscriber", path, "\"cluster\":\"c\"}],\"count\":1}").await;
     let here = ask(third, "GET", &format!("{path}&aggregation=false")).await;
     assert_eq!(here, "{\"subscribers\":[],\"count\":0}");

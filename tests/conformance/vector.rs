@@ -1,4 +1,4 @@
-//! Vectors as they are written, and the comparison of an answer with one.
+//! The vector file format, and comparison of a response with a vector's expectation.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-/// One case.
+/// One test case.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Vector {
-    /// Its number, which tells it apart in a failure.
+    /// The identifier shown in failure messages.
     pub(crate) source: String,
     pub(crate) what: String,
     pub(crate) steps: Vec<Step>,
@@ -36,9 +36,9 @@ pub(crate) struct Send {
     pub(crate) path: String,
     #[serde(default)]
     pub(crate) headers: BTreeMap<String, String>,
-    /// A url-encoded body, with its media type.
+    /// A form-encoded body. The `Content-Type` header is added automatically.
     pub(crate) form: Option<String>,
-    /// A body of the media type in the headers.
+    /// A raw body. Set its `Content-Type` in `headers`.
     pub(crate) body: Option<String>,
 }
 
@@ -50,14 +50,14 @@ pub(crate) struct Expect {
     headers: Headers,
     #[serde(default)]
     any_order: bool,
-    /// Headers that must not be there.
+    /// Headers that must be absent.
     #[serde(default)]
     absent: Vec<String>,
     body: Option<String>,
     body_like: Option<String>,
 }
 
-/// Headers in the order they are written in.
+/// Headers in file order.
 #[derive(Debug, Clone, Default)]
 struct Headers(Vec<(String, String)>);
 
@@ -94,17 +94,17 @@ impl Vector {
     }
 }
 
-/// An answer as it came over the wire.
+/// A raw HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
-    /// The server closed the connection after it.
+    /// Whether the server closed the connection after the response.
     pub(crate) closed: bool,
-    /// From the request to its end.
+    /// Time from sending the request to the end of the response.
     pub(crate) took: Duration,
-    /// How late the machine was meanwhile ([`timed`](super::harness::timed)).
+    /// The worst scheduling delay in that time ([`timed`](super::harness::timed)).
     pub(crate) late: Duration,
 }
 
@@ -118,7 +118,7 @@ impl Answer {
         self.headers.iter().position(|(found, _)| found.eq_ignore_ascii_case(name))
     }
 
-    /// For messages: contents may be megabytes.
+    /// Returns the start of the body for failure messages. A body can be megabytes long.
     fn short_body(&self) -> String {
         String::from_utf8_lossy(&self.body).chars().take(600).collect()
     }
@@ -141,18 +141,21 @@ impl Expect {
             assert_eq!(answer.header(name), None, "{named}: {name}");
         }
         if let Some(want) = &self.body {
-            assert!(answer.body == want.as_bytes(), "{named}: {body:?}, not {want:?}");
+            assert!(answer.body == want.as_bytes(), "{named}: got {body:?}, expected {want:?}");
         }
         if let Some(like) = &self.body_like {
             let text = String::from_utf8_lossy(&answer.body);
-            assert!(is_like(&text, like), "{named}: {text:?}, not like {like:?}");
+            assert!(is_like(&text, like), "{named}: {text:?} does not match {like:?}");
         }
         let says_close = answer.header("Connection") == Some("close");
-        assert_eq!(says_close, answer.closed, "{named}: the connection does what the header says");
+        assert_eq!(
+            says_close, answer.closed,
+            "{named}: the connection state must match the Connection header"
+        );
     }
 }
 
-/// `*` is anything, `?` one character.
+/// Matches `text` against a pattern in which `*` is any string and `?` is one character.
 pub(crate) fn is_like(text: &str, like: &str) -> bool {
     let (text, like): (Vec<char>, Vec<char>) = (text.chars().collect(), like.chars().collect());
     let (mut at, mut in_like) = (0, 0);

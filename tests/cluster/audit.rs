@@ -1,4 +1,4 @@
-//! Who did what, and that nobody changes it unseen.
+//! The audit log: what it records, and tamper detection.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::harness::{READY, wait_until};
 use crate::rights::{Guarded, PASSWORD, config, log_in, operate, run};
 
-/// The records: user, action, resource, outcome.
+/// Returns the user, action, resource and outcome of each audit record.
 async fn audit(guarded: &Guarded, words: &[&str]) -> Vec<[String; 4]> {
     let text = run(&guarded.cluster, &[&["audit", "--json"], words].concat()).await;
     let found: Value = serde_json::from_str(&text).expect("JSON");
@@ -24,10 +24,10 @@ async fn what_was_done_at_any_node_is_listed() {
     let cluster = &guarded.cluster;
     guarded.is_refused("dev", "GET", &config("prod", "app.yml"), "authorization failed").await;
     assert_eq!(log_in(cluster.client(0), "dev", "wrong").await, None);
-    // The rights are known there a moment later.
+    // Permissions reach the other node a moment later.
     let made = "/nacos/v1/console/namespaces?customNamespaceId=n1&namespaceName=n";
     let header = [("accessToken", guarded.token("nacos"))];
-    wait_until("a namespace that is made at another node", READY, async || {
+    wait_until("a namespace created through another node", READY, async || {
         let answer = cluster.client(1).call_with("POST", made, &header).await.unwrap();
         (answer.text() == "true").then_some(())
     })
@@ -47,7 +47,7 @@ async fn what_was_done_at_any_node_is_listed() {
         assert!(all.contains(&row), "{row:?} in {all:#?}");
     }
     let starts = all.iter().filter(|[_, action, ..]| action == "start").count();
-    assert_eq!(starts, 3, "one of each node");
+    assert_eq!(starts, 3, "expected one start record per node");
     let refused = audit(&guarded, &["--refused"]).await;
     assert!(refused.len() >= 2 && refused.iter().all(|row| row[3] == "refused"), "{refused:?}");
     let of_dev = audit(&guarded, &["--user", "dev", "--since", "1h"]).await;
@@ -55,7 +55,7 @@ async fn what_was_done_at_any_node_is_listed() {
     let table = run(cluster, &["audit"]).await;
     assert!(table.contains("user add") && !table.contains(PASSWORD), "{table}");
     assert!(!table.contains(guarded.token("nacos")));
-    // Not everybody may see it.
+    // Reading the audit log requires permission.
     guarded.is_refused("dev", "GET", "/quorate/v1/audit", "authorization failed").await;
 }
 
@@ -69,7 +69,7 @@ async fn whoever_changes_it_is_found() {
         assert!(told.contains(&shared), "{told}");
     };
     is_whole(8).await;
-    // What operators do to what all nodes share is known to all.
+    // Administrative changes to replicated state are recorded on every node.
     for (method, path) in [
         ("POST", "/nacos/v1/console/namespaces?customNamespaceId=n&namespaceName=n"),
         ("PUT", "/nacos/v1/ns/operator/switches?entry=pushCacheMillis&value=20000"),

@@ -1,4 +1,4 @@
-//! A node that was away for longer than the log keeps: it gets a snapshot.
+//! Catching up from a snapshot when a node's missing entries have been purged from the log.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use crate::harness::{
 use crate::poll::{answer, hold};
 use crate::upgrade::old_binary;
 
-/// More than sockets and HTTP/2 windows hold for a process that reads nothing.
+/// More than the socket buffers and HTTP/2 windows of a paused process can hold.
 const BUFFERED_BYTES: usize = 24 * 1024 * 1024;
 
-/// Publishes at least so many bytes, and until a snapshot lies, and the log is purged, beyond
-/// this index at that node. A snapshot that is still being built when enough was written is awaited.
+/// Publishes at least `bytes` bytes, and continues until the node has taken a snapshot and purged
+/// its log beyond `index`. Also waits for a snapshot that is still being built.
 pub(crate) async fn outrun(client: &Client, index: u64, bytes: usize) -> RaftState {
     let purged = async || {
         let state = client.state().await.unwrap();
         let purged = state.snapshot_index > Some(index) && state.purged_index > Some(index);
         purged.then_some(state)
     };
-    // Many bytes in few writes, which compress badly.
+    // Use a few large writes that compress poorly.
     let filler = match bytes {
         0 => "f".repeat(16 * 1024),
         many => noise(&mut Seed::new("filler"), many / 64),
@@ -65,15 +65,15 @@ async fn a_killed_node_catches_up_by_a_snapshot() {
     cluster.node(away).start();
     cluster.ready().await;
     let state = cluster.agree().await;
-    // What is in the snapshot can be read before the node reports that it has one.
-    let own = wait_until("the snapshot that it got", READY, async || {
+    // The snapshot's data is readable before the node reports the snapshot.
+    let own = wait_until("the received snapshot", READY, async || {
         let own = cluster.client(away).state().await.ok()?;
         (own.snapshot_index >= outrun.purged_index).then_some(own)
     })
     .await;
     assert_eq!(own.config_count, state.config_count);
     assert_eq!(cluster.client(away).read(&removed).await, None);
-    // What it got is on its disk too.
+    // The snapshot must also be durable.
     cluster.node(away).kill();
     cluster.node(away).start();
     cluster.ready().await;
@@ -105,8 +105,8 @@ async fn polls_held_through_a_snapshot_hear_of_what_changed() {
     .await;
 
     cluster.nodes()[paused].signal("STOP");
-    // What was sent to it meanwhile waits in sockets' buffers and will reach it as log entries;
-    // once they are full only a snapshot can tell it of what follows.
+    // Entries sent during the pause wait in socket buffers and arrive as log entries. Once the
+    // buffers are full, later changes can only arrive in a snapshot.
     outrun(cluster.client(leader), left_at, BUFFERED_BYTES).await;
     cluster.client(leader).publish(&changed, "2").await.acknowledged();
     cluster.client(leader).remove(&removed).await.acknowledged();
@@ -117,7 +117,7 @@ async fn polls_held_through_a_snapshot_hear_of_what_changed() {
     let outrun = outrun(cluster.client(leader), index, 0).await;
     cluster.nodes()[paused].signal("CONT");
 
-    wait_until("the snapshot on the node that was away", READY, async || {
+    wait_until("the snapshot on the lagging node", READY, async || {
         let state = client.state().await.ok()?;
         (state.snapshot_index >= outrun.purged_index).then_some(())
     })
@@ -129,8 +129,8 @@ async fn polls_held_through_a_snapshot_hear_of_what_changed() {
     assert_eq!(client.read(&changed).await.as_deref(), Some("2"));
     assert_eq!(client.read(&removed).await, None);
     cluster.agree().await;
-    // It was written twice meanwhile and is again what its listener has.
-    assert!(!still_held.is_finished(), "woken though its content is the same");
+    // This key was written twice and again has the content that its listener has.
+    assert!(!still_held.is_finished(), "the poll completed although the content is unchanged");
     cluster.client(paused).publish(&same, "3").await.acknowledged();
     assert_eq!(answer(still_held).await, same.changed());
 }
@@ -146,7 +146,7 @@ async fn the_log_does_not_grow_without_bound() {
     }
     cluster.agree().await;
     for node in cluster.nodes() {
-        // Purging follows the snapshot, which is built beside apply.
+        // The purge follows the snapshot, which is built in the background.
         wait_until("a bounded log", READY, async || {
             let segments = files_under(&node.data().join("raft"));
             let bytes: u64 =
@@ -154,7 +154,7 @@ async fn the_log_does_not_grow_without_bound() {
             (bytes <= 4 * 1024 * 1024).then_some(())
         })
         .await;
-        // The newest two are kept; a third is there between its naming and the next pruning.
+        // The newest two are retained. A third exists between its rename and the next pruning.
         wait_until("two snapshots at most", READY, async || {
             let snapshots = files_under(&node.data().join("snapshot"));
             let whole = snapshots.iter().filter(|it| it.extension().is_some_and(|e| e == "snap"));
@@ -164,7 +164,8 @@ async fn the_log_does_not_grow_without_bound() {
     }
 }
 
-/// Another address of a node. Until it is mended, connections that have carried so many bytes to it break.
+/// Starts a proxy to `node`. Until `is_mended` is set, it drops each connection after forwarding
+/// `carried` bytes to the node.
 async fn frail(node: SocketAddr, carried: u64, is_mended: Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind((node.ip(), 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -187,7 +188,7 @@ async fn frail(node: SocketAddr, carried: u64, is_mended: Arc<AtomicBool>) -> So
     address
 }
 
-/// Text that does not get much smaller.
+/// Returns random text that compresses poorly.
 pub(crate) fn noise(seed: &mut Seed, bytes: usize) -> String {
     let letters = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
     (0..bytes).map(|_| char::from(letters[seed.below(letters.len())])).collect()
@@ -211,7 +212,7 @@ async fn a_snapshot_gets_through_connections_that_break() {
     let index = applied(cluster.client(leader)).await;
     let outrun = outrun(cluster.client(leader), index, 0).await;
 
-    // Of a snapshot of some 18 MiB.
+    // The snapshot is about 18 MiB.
     let (address, is_mended) = (cluster.nodes()[away].peer_address(), Arc::<AtomicBool>::default());
     let frail = frail(address, 2 * 1024 * 1024, Arc::clone(&is_mended)).await.to_string();
     let own = cluster.nodes()[away].peer();
@@ -222,9 +223,10 @@ async fn a_snapshot_gets_through_connections_that_break() {
     let before = cluster.nodes()[leader].log();
     cluster.node(away).start();
     let (begins, goes_on) = ("sending a snapshot", "the transfer of a snapshot goes on");
-    // Newer snapshots are built meanwhile, and the log would be purged up to them.
-    wait_until("the snapshot on the node that was away", READY, async || {
-        // Breaks are not counted: one before the first part leaves nothing to go on from.
+    // Keep writing, so that newer snapshots are built and the log could be purged up to them.
+    wait_until("the snapshot on the lagging node", READY, async || {
+        // Count resumptions, not disconnects: a disconnect before the first chunk leaves nothing to
+        // resume.
         let resumed = cluster.nodes()[leader].log().matches(goes_on).count();
         is_mended.store(resumed >= 4, Ordering::Relaxed);
         cluster.client(leader).publish(&Key::new("more"), &"m".repeat(4096)).await.acknowledged();
@@ -236,10 +238,10 @@ async fn a_snapshot_gets_through_connections_that_break() {
     let log = cluster.nodes()[leader].log();
     let log = log.strip_prefix(&before).unwrap();
     assert!(log.matches(goes_on).count() >= 4, "{log}");
-    // Until the node has a part of one, a newer one may take its place.
+    // A newer snapshot may replace the one in transfer only until the node has received a chunk.
     let (_, since) = log.split_once(goes_on).unwrap();
     assert!(!since.contains(begins), "{log}");
-    wait_until("nothing but whole snapshots", READY, async || {
+    wait_until("no partial snapshots", READY, async || {
         let files = files_under(&cluster.nodes()[away].data().join("snapshot"));
         files.iter().all(|it| it.extension().is_some_and(|it| it == "snap")).then_some(())
     })
@@ -262,7 +264,7 @@ async fn a_snapshot_goes_from_and_to_an_earlier_release() {
         let leader = cluster.leader().await;
         let outrun = outrun(cluster.client(leader), left_at, 0).await;
         cluster.node(2).start();
-        wait_until("the snapshot on the node that was away", READY, async || {
+        wait_until("the snapshot on the lagging node", READY, async || {
             let state = cluster.client(2).state().await.ok()?;
             (state.snapshot_index >= outrun.purged_index).then_some(())
         })

@@ -1,4 +1,4 @@
-//! Backups of a running cluster, restoring them, and looking data directories over.
+//! `quorate backup`, `quorate restore` and `quorate check`.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -77,7 +77,8 @@ async fn a_backup_restored_is_the_state_at_its_revision() {
     }
     let revision = new.client(0).publish(&key(7), "again").await.acknowledged();
     assert!(revision > before.revision);
-    // It grows like any other cluster, by snapshot, for its log begins behind the backup.
+    // The restored cluster can grow. The new node needs a snapshot, because the log starts after
+    // the backup.
     let at = new.grow(&Options::small_log());
     new.node(at).start();
     new.ready().await;
@@ -85,7 +86,7 @@ async fn a_backup_restored_is_the_state_at_its_revision() {
     assert_eq!(new.client(at).read(&key(7)).await.as_deref(), Some("again"));
 }
 
-/// A part of it is larger than all answers may be together that have to have room.
+/// A backup chunk is larger than the entire memory budget for responses.
 #[tokio::test]
 async fn a_backup_needs_no_room_among_answers() {
     let options = Options::default()
@@ -103,7 +104,7 @@ async fn a_backup_needs_no_room_among_answers() {
     assert!(file.metadata().unwrap().len() > 4 << 20, "{file:?}");
 }
 
-/// What a page is told that has heard up to there, or begins to listen.
+/// Returns the events after the cursor in `after`, or the initial cursor for `None`.
 async fn news(all: &Cluster, after: Option<&Value>) -> Value {
     let after = after.and_then(|news| news["next"].as_str()).map(|next| format!("?after={next}"));
     let path = format!("/quorate/v1/events{}", after.unwrap_or_default());
@@ -112,7 +113,7 @@ async fn news(all: &Cluster, after: Option<&Value>) -> Value {
     serde_json::from_str(answer.text()).unwrap()
 }
 
-/// The restored cluster is at a revision that the page has passed.
+/// The restored cluster's revision is lower than the client's event cursor.
 #[tokio::test]
 async fn an_open_page_hears_that_a_backup_was_restored() {
     let all = Cluster::alone(&Options::default()).await;
@@ -145,7 +146,7 @@ async fn a_backup_is_taken_while_everyone_writes() {
         writers.progress(100, READY).await;
         let key = Key::new(format!("before-{number}"));
         all.client(number).publish(&key, "acknowledged").await.acknowledged();
-        // Asked of another node than the one that was written to.
+        // Take the backup from a different node than the one that received the write.
         let file = home.path().join(format!("{number}"));
         backup(&all, (number + 1) % 3, &file).await.done();
         let mut new = all.beside(&Options::default());
@@ -174,7 +175,7 @@ async fn a_damaged_backup_is_refused_and_leaves_nothing() {
     assert!(missing.contains("absent"), "{missing}");
 }
 
-/// A volume cannot be renamed or replaced, and a new one has a folder of its file system.
+/// A mount point cannot be renamed or replaced, and a new volume contains `lost+found`.
 #[tokio::test]
 async fn a_backup_is_restored_into_a_mounted_volume() {
     let all = Cluster::alone(&Options::small_log()).await;
@@ -218,7 +219,10 @@ async fn a_restore_that_was_cut_off_is_no_node_and_is_begun_anew() {
         assert!(!ended.status.success(), "{point}: {ended:?}");
         if !is_whole {
             new.node(0).start();
-            assert!(!new.node(0).exit(READY).await.success(), "{point}: it serves");
+            assert!(
+                !new.node(0).exit(READY).await.success(),
+                "{point}: the node started on an incomplete restore"
+            );
             let said = new.nodes()[0].log();
             assert!(said.contains("`quorate restore` was cut off"), "{point}: {said}");
             restore(&file, &data).await.done();

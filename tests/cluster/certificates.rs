@@ -1,4 +1,5 @@
-//! Nodes with certificates of their own: changed to from the secret, renewed, and shown by nobody else.
+//! Peer certificates: migration from the cluster secret, renewal, and rejection of other
+//! certificates.
 
 use std::io::{Error, Result};
 use std::net::SocketAddr;
@@ -24,7 +25,8 @@ fn certificate(name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(fixture(&format!("{name}.pem"))).unwrap()
 }
 
-/// Speaks to a peer port with this certificate, and gives that of the node if it answers.
+/// Connects to a peer port with the client certificate `shown`. Returns the node's certificate if
+/// it responds.
 async fn meet(to: SocketAddr, shown: &str) -> Result<CertificateDer<'static>> {
     let mut roots = RootCertStore::empty();
     roots.add(certificate("node-ca")).unwrap();
@@ -39,7 +41,7 @@ async fn meet(to: SocketAddr, shown: &str) -> Result<CertificateDer<'static>> {
     let name = ServerName::try_from("quorate-peer").unwrap();
     let stream = TcpStream::connect(to).await?;
     let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
-    // How HTTP/2 begins, and settings that change nothing.
+    // The HTTP/2 preface and an empty SETTINGS frame.
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
     stream.flush().await?;
     within("an answer", READY, stream.read_u8()).await?;
@@ -79,7 +81,8 @@ async fn nodes_change_from_the_secret_to_certificates_under_load() {
     let to = all.nodes()[0].peer_address();
     assert_eq!(meet(to, "node").await.unwrap(), certificate("node"));
     let counted = async || all.client(0).metric("quorate_peer_calls_refused_total").await.unwrap();
-    // One of the clients' authority, and one of the nodes' that is for something else.
+    // One certificate is from the client CA. The other is from the node CA but is not issued for a
+    // node.
     for stranger in ["client", "no-node"] {
         let before = counted().await;
         assert!(meet(to, stranger).await.is_err(), "{stranger}");

@@ -1,10 +1,10 @@
-//! The console as the binary serves it. What can be done there is tried in a browser: `tests/console`.
+//! Serving of the console's static files. Its features are tested in a browser by `tests/console`.
 
 use crate::harness::{Client, Cluster, Options};
 
 const BROWSER: (&str, &str) = ("Accept", "text/html,application/xhtml+xml,*/*;q=0.8");
 
-/// The address of a file that the page names.
+/// Returns the URL in `page` of the asset whose name ends with `end`.
 fn named<'a>(page: &'a str, end: &str) -> &'a str {
     let mut places = page.split('"').filter(|text| text.starts_with("/console/-/"));
     places.find(|place| place.ends_with(end)).unwrap_or_else(|| panic!("no {end} in {page}"))
@@ -20,7 +20,7 @@ async fn page(client: &Client, path: &str) -> String {
     page.text().to_owned()
 }
 
-/// Also where rights count: only data need a login.
+/// Static files need no login even when access control is enforced.
 #[tokio::test]
 async fn the_page_and_its_files_are_served() {
     let cluster = Cluster::alone(&Options::default().with("--auth", "enforce")).await;

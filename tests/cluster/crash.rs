@@ -1,6 +1,6 @@
-//! A crash at each step of rolling, purging, truncating, snapshotting, installing and of the
-//! store's copy (`quorate_core::crash`): nothing acknowledged is lost, and the node comes back by
-//! itself. A power loss at any write is what `tests/simulation` does.
+//! Crashes at each failpoint (`quorate_core::crash`) of segment rolling, log purge, log truncation,
+//! snapshot creation, snapshot installation and store rebuild. No acknowledged write may be lost,
+//! and the node must recover on its own. `tests/simulation` covers power loss at arbitrary writes.
 
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::away::outrun;
 use crate::harness::{Cluster, Key, Options, READY, Writers, cluster_status, quorate, wait_until};
 
 const SIGABRT: i32 = 6;
-/// For some hundred writes on a busy machine.
+/// Long enough for a few hundred writes on a busy machine.
 const CRASHED: Duration = Duration::from_mins(2);
 
-/// Snapshots, rolls and purges after a few hundred writes.
+/// Returns options that trigger a snapshot, segment roll and purge within a few hundred writes.
 fn tiny_log() -> Options {
     Options::default()
         .with("--snapshot-every-bytes", "32768")
@@ -20,7 +20,7 @@ fn tiny_log() -> Options {
         .with("--segment-bytes", "65536")
 }
 
-/// Waits for the crash that was asked for, looks the directory over, and has the node back.
+/// Waits for the injected crash, checks the data directory, and restarts the node.
 async fn crashed_then_back(all: &mut Cluster, at: usize) {
     let status = all.node(at).exit(CRASHED).await;
     assert_eq!(status.signal(), Some(SIGABRT), "{status}: {}", all.nodes()[at].log());
@@ -30,12 +30,12 @@ async fn crashed_then_back(all: &mut Cluster, at: usize) {
     all.ready().await;
 }
 
-/// The first leader crashes at this point while everyone writes.
+/// Crashes the original leader at `point` under write load.
 async fn under_load(point: &str) {
     let mut all = Cluster::start_with(3, &tiny_log()).await;
     let leader = all.leader().await;
     all.node(leader).kill();
-    // Not the first one: the second stands on what the first one left.
+    // Crash on the second hit, which builds on the state that the first one left.
     all.node(leader).crash_at(Some(&format!("{point}:2")));
     all.node(leader).start();
     let writers = Writers::start(&all.clients(), 8);
@@ -48,7 +48,7 @@ async fn under_load(point: &str) {
     }
 }
 
-/// A node that is sent a snapshot crashes at this point.
+/// Crashes a node at `point` while it installs a snapshot.
 async fn while_installing(point: &str) {
     let mut all = Cluster::start_with(3, &tiny_log()).await;
     let away = all.followers().await[0];
@@ -58,7 +58,7 @@ async fn while_installing(point: &str) {
             .await;
     all.node(away).kill();
     let leader = all.leader().await;
-    // More than a rebuilt copy writes at once.
+    // More data than a store rebuild writes in one batch.
     let noise = |seed: usize| -> String {
         let hashes = (0..4000).map(|at| format!("{:x}", (at * 2_654_435_761 + seed) % 0xffff_ffff));
         hashes.collect()
@@ -76,7 +76,7 @@ async fn while_installing(point: &str) {
         let key = Key::new(format!("large-{number}"));
         assert_eq!(all.client(away).read(&key).await, Some(noise(number)));
     }
-    // What it holds on disk too.
+    // The installed state must also be durable.
     all.node(away).kill();
     all.node(away).start();
     all.ready().await;
@@ -118,7 +118,7 @@ crashes!(while_installing:
 /// Entries that a deposed leader never replicated are truncated when it returns.
 #[tokio::test]
 async fn a_truncation_once_it_is_written() {
-    // One that nobody answers leads for a while: until it has taken the write.
+    // With long election timeouts, an isolated leader stays leader long enough to append the write.
     let mut all = Cluster::start_with(3, &Options::default().steady()).await;
     all.own_level().await;
     all.client(0).publish(&Key::new("kept"), "1").await.acknowledged();
@@ -126,11 +126,11 @@ async fn a_truncation_once_it_is_written() {
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let client = all.client(leader).clone();
     let before = all.agree().await.applied_index;
-    // Killed, not stopped: what was sent to a stopped node waits in its sockets.
+    // Kill the followers rather than pause them: a paused node would later read its socket buffers.
     for at in &others {
         all.node(*at).kill();
     }
-    // The write waits in the leader's log for a majority that cannot come.
+    // The write stays uncommitted in the leader's log, because there is no quorum.
     let killed = async {
         wait_until("an entry in the log", READY, async || {
             let status = cluster_status(all.client(leader)).await;

@@ -1,11 +1,11 @@
-//! Files that were torn, flipped or lost while the node was down.
+//! Recovery from files that were truncated, corrupted or deleted while the node was down.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::harness::{Cluster, Key, Options, READY, Read, Seed};
 
-/// Every file below a directory, in order of their paths; none when there is no such directory.
+/// Lists all files under `directory` recursively, sorted by path. A missing directory has none.
 pub(crate) fn files_under(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten() {
@@ -20,7 +20,7 @@ pub(crate) fn files_under(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A node of its own with some datums, killed.
+/// Starts a single node, publishes `count` configs, and kills it.
 async fn killed_node(options: &Options, count: usize) -> (Cluster, Vec<(Key, String)>) {
     let mut cluster = Cluster::alone(options).await;
     let mut datums = Vec::new();
@@ -34,7 +34,7 @@ async fn killed_node(options: &Options, count: usize) -> (Cluster, Vec<(Key, Str
     (cluster, datums)
 }
 
-/// Starts it again: every datum is there, and it takes writes.
+/// Restarts the node, and asserts that it has every config and accepts writes.
 async fn starts_with(cluster: &mut Cluster, datums: &[(Key, String)]) {
     cluster.node(0).start();
     cluster.ready().await;
@@ -50,12 +50,12 @@ async fn starts_with(cluster: &mut Cluster, datums: &[(Key, String)]) {
 #[tokio::test]
 async fn a_damaged_datum_store_is_built_anew() {
     let mut seed = Seed::new("damaged store");
-    // With snapshots and a purged log behind it, and with neither.
+    // Once with snapshots and a purged log, and once with neither.
     for (options, count) in [(Options::small_log(), 1200), (Options::default(), 100)] {
         let (mut cluster, datums) = killed_node(&options, count).await;
         for round in 0..3 {
             let files = files_under(&cluster.nodes()[0].data().join("sled"));
-            assert!(!files.is_empty(), "no file of the datum store");
+            assert!(!files.is_empty(), "the store has no files");
             for path in &files {
                 let mut bytes = fs::read(path).unwrap();
                 for _ in 0..(bytes.len() / 64).min(2000) {
@@ -96,7 +96,8 @@ async fn a_node_of_three_with_a_damaged_store_agrees_again() {
     }
 }
 
-/// The newest segment with something in it, and where its last byte that is not zero lies.
+/// Returns the path and bytes of the newest segment with records, and the offset of its last
+/// nonzero byte.
 fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
     let segments = files_under(&data.join("raft"));
     let last = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0);
@@ -105,14 +106,14 @@ fn end_of_log(data: &Path) -> (PathBuf, Vec<u8>, usize) {
         .rev()
         .find_map(|path| {
             let bytes = fs::read(&path).unwrap();
-            // A segment prepared for later has a header at most.
+            // A preallocated segment contains at most a header.
             let end = last(&bytes).filter(|end| *end > 512)?;
             Some((path, bytes, end))
         })
         .expect("a segment with records")
 }
 
-/// Where this text stands for the first time in a segment, and in which.
+/// Returns the path and bytes of the first segment that contains `text`, and the offset of `text`.
 fn find_in_log(data: &Path, text: &str) -> (PathBuf, Vec<u8>, usize) {
     files_under(&data.join("raft"))
         .into_iter()
@@ -121,19 +122,19 @@ fn find_in_log(data: &Path, text: &str) -> (PathBuf, Vec<u8>, usize) {
             let at = bytes.windows(text.len()).position(|window| window == text.as_bytes())?;
             Some((path, bytes, at))
         })
-        .unwrap_or_else(|| panic!("{text} is not in the log as it is"))
+        .unwrap_or_else(|| panic!("{text} not found in the log"))
 }
 
 #[tokio::test]
 async fn a_torn_last_record_is_cut() {
     let (mut cluster, datums) = killed_node(&Options::default(), 20).await;
-    // A record whose second half never reached the disk. What was torn is the last write.
+    // Simulate a torn last write: the second half of the record never reached the disk.
     let (path, mut bytes, at) = find_in_log(&cluster.nodes()[0].data(), "needle-19.");
     bytes[at + 40..].fill(0);
     fs::write(&path, bytes).unwrap();
     starts_with(&mut cluster, &datums[..19]).await;
     assert_eq!(cluster.client(0).read(&datums[19].0).await, None);
-    // The cut holds through another start.
+    // The truncation persists across another restart.
     cluster.node(0).kill();
     starts_with(&mut cluster, &datums[..19]).await;
 }
@@ -142,9 +143,9 @@ async fn a_torn_last_record_is_cut() {
 async fn a_record_begun_at_the_end_is_cut() {
     let (mut cluster, datums) = killed_node(&Options::default(), 20).await;
     let (path, mut bytes, end) = end_of_log(&cluster.nodes()[0].data());
-    // A length and some bytes that belong to no record.
+    // A length prefix followed by garbage.
     let begun = [0x40, 0x01, 0x00, 0x00, 0xde, 0xad, 0xbe, 0xef, 1, 2, 3, 4, 5, 6, 7, 8];
-    // A checksum or length may end in zeros: leave the record before whole.
+    // A checksum or length may end in zeros, so leave a gap to keep the previous record intact.
     bytes[end + 16..end + 16 + begun.len()].copy_from_slice(&begun);
     fs::write(&path, bytes).unwrap();
     starts_with(&mut cluster, &datums).await;
@@ -161,18 +162,18 @@ async fn a_flipped_byte_in_the_middle_of_the_log_is_refused() {
 
     cluster.node(0).start();
     let status = cluster.node(0).exit(READY).await;
-    assert!(!status.success(), "it started on a damaged log");
+    assert!(!status.success(), "the node started on a corrupt log");
     let log = cluster.nodes()[0].log();
     let said = log.rsplit_once("---- start").expect("a start").1;
     let name = path.file_name().unwrap().to_str().unwrap();
     let line = said.lines().find(|line| line.contains(name));
     let line = line.unwrap_or_else(|| panic!("{name} is not named in:\n{said}"));
-    // The offset is where the record begins, at most its header and key before the content.
+    // The reported offset is the start of the record, whose header and key precede the content.
     let offsets = line.split(|c: char| !c.is_ascii_digit()).filter_map(|run| run.parse().ok());
     let near = offsets.into_iter().any(|offset: usize| offset <= at && at - offset < 1024);
     assert!(near, "no offset near {at} in: {line}");
 
-    // Nothing was thrown away: with the byte put back it starts as before.
+    // The node discarded nothing: it starts normally once the byte is restored.
     fs::write(&path, whole).unwrap();
     starts_with(&mut cluster, &datums).await;
 }

@@ -1,4 +1,4 @@
-//! Clients of 1.x, told of changed services by datagrams.
+//! UDP push of service changes to Nacos 1.x clients.
 
 use std::io::Read as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use crate::harness::{Cluster, GrpcClient, wait_until, within};
 use crate::poll::SOON;
 
-/// What a 1.x client has for services: a socket, and the list that it asks for.
+/// A simulated Nacos 1.x naming client with its UDP socket.
 struct Old {
     socket: UdpSocket,
     port: u16,
@@ -23,7 +23,7 @@ impl Old {
         Self { socket, port }
     }
 
-    /// Asks for the list of `s`.
+    /// Queries the instances of service `s`, which also subscribes to UDP pushes.
     async fn ask(&self, cluster: &Cluster, agent: &str) -> Value {
         let port = self.port;
         let path = format!(
@@ -34,7 +34,7 @@ impl Old {
         serde_json::from_str(answer.text()).unwrap()
     }
 
-    /// The next datagram: its JSON, whether it was compressed, and whence it came.
+    /// Receives the next push. Returns its JSON, whether it was compressed, and its sender.
     async fn told(&self) -> (Value, bool, SocketAddr) {
         let mut buffer = vec![0; 65_535];
         let received = within("a datagram", SOON, self.socket.recv_from(&mut buffer)).await;
@@ -90,7 +90,7 @@ async fn who_asked_for_a_list_is_told_when_it_changes() {
     old.acknowledge(&first, from).await;
     let count = || cluster.client(0).metric("quorate_naming_udp_acknowledged_total");
     let acknowledged = async |wanted: f64| (count().await.ok() == Some(wanted)).then_some(());
-    // Before the next is sent: that one takes its place.
+    // Wait before causing the next push, which would supersede this one.
     wait_until("the first is acknowledged", SOON, || acknowledged(1.0)).await;
     register(&mut client, 80..100).await;
     let (second, is_compressed, from) = old.told().await;
@@ -98,12 +98,13 @@ async fn who_asked_for_a_list_is_told_when_it_changes() {
     assert!(second["lastRefTime"].as_u64() > first["lastRefTime"].as_u64());
     old.acknowledge(&second, from).await;
     wait_until("both are acknowledged", SOON, || acknowledged(2.0)).await;
-    // The other kind of client takes none.
+    // The PHP client does not support UDP push.
     let silent = tokio::time::timeout(Duration::from_millis(1), other.socket.readable()).await;
-    assert!(silent.is_err(), "a client that takes no datagrams was sent one");
+    assert!(silent.is_err(), "pushed to a client without UDP support");
 }
 
-/// A client that compares would take any difference for a change of the instance (that for Node does).
+/// Some clients, such as the Node.js SDK, treat any difference between a push and a query result as
+/// an instance change.
 #[tokio::test]
 async fn instances_are_told_as_they_were_listed() {
     let cluster = Cluster::start(1).await;

@@ -1,4 +1,5 @@
-//! Nodes that were tried alone and are then told of each other, and other `peers` that are none.
+//! Cluster ID conflicts: nodes that ran standalone and are then configured as peers, and `peers`
+//! entries that belong to another cluster.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,20 +11,20 @@ use crate::harness::{
     wait_until,
 };
 
-/// Longer than peers are waited for before a node serves alone.
+/// Longer than a node waits for its peers before it serves alone.
 const WATCHED: Duration = Duration::from_secs(5);
 
-/// `quorate health` of one node.
+/// Runs `quorate health` against one node.
 async fn health(all: &Cluster, at: usize) -> Printed {
     quorate(&["health", "--http", &all.client(at).address().to_string()]).await
 }
 
-/// The problems that a node tells of itself.
+/// Returns the alarms that a node reports.
 async fn problems(all: &Cluster, at: usize) -> String {
     cluster_status(all.client(at)).await["asked"]["problems"].to_string()
 }
 
-/// The command with `word` that a text puts in backquotes, without the program's name.
+/// Extracts the arguments of the backquoted `quorate` command in `text` that contains `word`.
 fn command(text: &str, word: &str) -> Vec<String> {
     let begin = format!("{QUORATE} ");
     let mut quoted = text.split('`').filter_map(|part| part.strip_prefix(&begin));
@@ -37,7 +38,8 @@ async fn run(command: &[String]) -> String {
     quorate(&words).await.done()
 }
 
-/// Three clusters of one, each with a content of its own, started again as three that know each other.
+/// Starts three single-node clusters with different content, then restarts them as each other's
+/// peers.
 async fn tried_alone(key: &Key) -> Cluster {
     let mut all = Cluster::prepare(3, &Options::default()).await;
     let peers: Vec<_> = all.nodes().iter().map(|node| node.peer()).collect();
@@ -70,7 +72,7 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
         let told = health(&all, at).await.refused();
         assert!(told.contains("does not serve until you decide"), "{told}");
     }
-    stays("nobody serves", WATCHED, async || {
+    stays("no node serves", WATCHED, async || {
         for at in 0..3 {
             let read = all.client(at).get(&key, Read::Local).await.unwrap();
             let written = all.client(at).try_publish(&key, "x").await.unwrap();
@@ -80,7 +82,7 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
     })
     .await;
 
-    // Nothing is given up unless that is said.
+    // No data is discarded without `--give-up-data`.
     let log = all.nodes()[1].log();
     let line = log.lines().filter(|line| line.contains("does not serve until you decide"));
     let line: Vec<_> = line.collect();
@@ -108,7 +110,7 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
     let log = all.nodes()[0].log();
     assert_eq!(log.matches(" over: this node is a cluster of its own").count(), 1, "{log}");
 
-    // What was given up is a data directory still.
+    // The data that was set aside is still a valid data directory.
     let entries = std::fs::read_dir(all.nodes()[2].data()).unwrap().map(|it| it.unwrap().path());
     let aside: Vec<_> =
         entries.filter(|path| path.to_string_lossy().contains("given-up")).collect();
@@ -135,28 +137,28 @@ async fn a_node_that_is_told_to_keep_its_data_serves_and_says_what_is_wrong() {
     run(&command(&told, "keep")).await;
     all.nodes()[2].ready().await;
     assert_eq!(all.client(2).read(&key).await.as_deref(), Some("of node 2"));
-    // For good, and `peers` is wrong still.
+    // The decision survives a restart, and `peers` is still reported as wrong.
     all.node(2).stop().await;
     all.node(2).start();
     all.nodes()[2].ready().await;
-    wait_until("health that tells", READY, async || {
+    wait_until("a health warning", READY, async || {
         let told = health(&all, 2).await;
         (told.success && told.err.contains("belong to other clusters")).then_some(())
     })
     .await;
     assert!(!all.client(0).is_ready().await && !all.client(1).is_ready().await);
 
-    // The others are told to join the one that serves.
+    // The other nodes are advised to join the node that serves.
     let mut serving = vec![all.nodes()[2].peer()];
     for at in [0, 1] {
-        let told = wait_until("the one that serves", READY, async || {
+        let told = wait_until("advice to join the serving node", READY, async || {
             let told = problems(&all, at).await;
             let joins = |peer| told.contains(&format!("to give its data up and join {peer} run"));
             serving.iter().any(joins).then_some(told)
         })
         .await;
         run(&command(&told, "join")).await;
-        // Whoever has joined leads to the same cluster.
+        // A node that has joined is an equally valid join target.
         serving.push(all.nodes()[at].peer());
     }
     all.ready().await;
@@ -164,12 +166,12 @@ async fn a_node_that_is_told_to_keep_its_data_serves_and_says_what_is_wrong() {
     assert_eq!(all.client(0).read(&key).await.as_deref(), Some("of node 2"));
 }
 
-/// As an earlier release leaves it: that remembers nothing of its peers.
+/// Removes the peer history from `node.json`, because earlier releases did not record it.
 fn forget_past(data: &Path) {
     let path = data.join("node.json");
     let mut identity: Map<String, Value> =
         serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-    identity.remove("past").expect("this release remembers");
+    identity.remove("past").expect("node.json has a peer history");
     std::fs::write(path, serde_json::to_vec(&identity).unwrap()).unwrap();
 }
 
@@ -182,7 +184,7 @@ async fn a_cluster_of_one_that_an_earlier_release_ran_goes_on() {
     all.node(0).start();
     all.nodes()[0].ready().await;
     assert_eq!(all.client(0).read(&key).await.as_deref(), Some("of node 0"));
-    wait_until("health that tells", READY, async || {
+    wait_until("a health warning", READY, async || {
         let told = health(&all, 0).await;
         (told.success && told.err.contains("belong to other clusters")).then_some(())
     })
@@ -224,7 +226,7 @@ async fn issue_13_nobody_is_told_to_start_a_node_that_runs() {
     let taken = all.nodes()[1].peer();
     all.node(1).kill();
     all.node(2).kill();
-    // Another cluster uses its address now.
+    // Another cluster now uses the node's address.
     all.node(1).wipe();
     all.node(1).set_flag("--peers", &taken);
     all.node(1).start();
@@ -241,8 +243,8 @@ async fn peers_of_another_cluster_are_told_and_former_members_are_not() {
     let leader = all.leader().await;
     let (asked, gone) = ((leader + 1) % 3, (leader + 2) % 3);
     let peer = all.nodes()[gone].peer();
-    // What members remember of each other is on disk once they have looked.
-    wait_until("what is remembered", READY, async || {
+    // A member persists its peers' addresses after its next membership check.
+    wait_until("the peer in node.json", READY, async || {
         let identity =
             std::fs::read_to_string(all.nodes()[asked].data().join("node.json")).unwrap();
         identity.contains(&peer).then_some(())
@@ -250,7 +252,7 @@ async fn peers_of_another_cluster_are_told_and_former_members_are_not() {
     .await;
     cluster(all.client(leader), &["remove", &peer]).await.done();
     assert!(!all.node(gone).exit(READY).await.success());
-    // Another cluster uses its address now.
+    // Another cluster now uses the node's address.
     all.node(gone).wipe();
     all.node(gone).set_flag("--peers", &peer);
     all.node(gone).start();
@@ -258,7 +260,10 @@ async fn peers_of_another_cluster_are_told_and_former_members_are_not() {
     all.node(asked).stop().await;
     all.node(asked).start();
     all.nodes()[asked].ready().await;
-    stays("an old list is no mistake", WATCHED, async || problems(&all, asked).await == "[]").await;
+    stays("no alarm for a former member in peers", WATCHED, async || {
+        problems(&all, asked).await == "[]"
+    })
+    .await;
 
     let mut other = all.beside(&Options::default());
     other.start_all();

@@ -1,6 +1,8 @@
-//! Disks that are full, slow, hanging or broken. Full ones are small file systems, which only root can
-//! mount; the others are a library between the node and the system's fsync, which a C
-//! compiler makes. Where there is neither, SKIP is printed.
+//! Full, slow, hung and failing disks.
+//!
+//! A full disk is a small tmpfs, which only root can mount. The other faults are injected by an
+//! `LD_PRELOAD` shim around fsync, which needs a C compiler. A test prints SKIP if its prerequisite
+//! is missing.
 
 mod all_full;
 
@@ -16,7 +18,7 @@ use crate::harness::{
     Answer, Client, Cluster, Key, Node, Options, READY, Read, Writers, stays, timed, wait_until,
 };
 
-/// A file system of its own in the place of a node's data directory.
+/// A small tmpfs mounted over a node's data directory.
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -28,7 +30,7 @@ impl SmallDisk {
         mounted.then_some(Self(data))
     }
 
-    /// Takes all the space that is left, in pieces that get smaller.
+    /// Fills the remaining space, using smaller and smaller blocks.
     pub(crate) fn fill(&self) {
         let mut file = File::options().create(true).append(true).open(self.ballast()).unwrap();
         for size in [1 << 20, 1 << 12, 1] {
@@ -52,7 +54,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Three nodes on small disks.
+/// Starts three nodes on small disks.
 async fn on_small_disks(options: &Options) -> Option<(Vec<SmallDisk>, Cluster)> {
     let mut all = Cluster::prepare(3, options).await;
     let mut disks = Vec::new();
@@ -68,10 +70,10 @@ async fn on_small_disks(options: &Options) -> Option<(Vec<SmallDisk>, Cluster)> 
     Some((disks, all))
 }
 
-/// A content of which a segment holds three.
+/// A content size at which three entries fit in one segment.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// Writes more than ten times what a log keeps.
+/// Writes more than ten times the amount that the log retains.
 async fn write_much(client: &Client) {
     for number in 0..40 {
         let key = Key::new(format!("much-{}", number % 4));
@@ -80,8 +82,8 @@ async fn write_much(client: &Client) {
     }
 }
 
-/// Waits until a node's log has been purged: to what it keeps, what may be written until the next
-/// snapshot, and the segments that are begun and made ahead.
+/// Waits until a node's log is purged. The bound covers the retained entries, writes until the next
+/// snapshot, and the active and preallocated segments.
 async fn log_gets_small(all: &Cluster, at: usize) {
     const MOST_BYTES: u64 = 5 * 262_144;
     let before = Cell::new(0);
@@ -97,7 +99,7 @@ async fn log_gets_small(all: &Cluster, at: usize) {
     .await;
 }
 
-/// When a node wrote lines with this text to its log: the time of the day.
+/// Returns the time of day of each log line that contains `text`.
 fn logged(node: &Node, text: &str) -> Vec<Duration> {
     let log = node.log();
     let lines = log.lines().filter(|line| line.contains(text));
@@ -108,7 +110,7 @@ fn logged(node: &Node, text: &str) -> Vec<Duration> {
     seconds.map(Duration::from_secs_f64).collect()
 }
 
-/// A write for which there is no space is answered long before its deadline.
+/// Asserts that a write fails with `disk full` long before its deadline.
 async fn refused_at_once(client: &Client, content: &str) -> Answer {
     let key = Key::new("filler");
     let (refused, took, late) = timed(client.try_publish(&key, content)).await;
@@ -141,7 +143,8 @@ async fn one_full_disk_stops_nobody() {
 
 #[tokio::test]
 async fn a_full_leader_hands_over_and_does_not_stand() {
-    // A full one stands after three of the longest time-outs without a leader: long after the others.
+    // A node with a full disk campaigns only after three maximum election timeouts without a
+    // leader, long after the others.
     let options = Options::small_log().steady();
     let Some((disks, mut all)) = on_small_disks(&options).await else { return };
     let full = all.leader().await;
@@ -156,7 +159,7 @@ async fn a_full_leader_hands_over_and_does_not_stand() {
     });
     let ((), _, late) = timed(handed_over).await;
     let leader = all.leader().await;
-    // By the clock of the nodes: this test writes and looks meanwhile.
+    // Use the nodes' log timestamps, because this test's own writes and polls add delay.
     let full_at = logged(&all.nodes()[full], "no space for")[0];
     let leads_at = *logged(&all.nodes()[leader], "this node leads").last().expect("it leads");
     let took = leads_at.saturating_sub(full_at);
@@ -167,9 +170,13 @@ async fn a_full_leader_hands_over_and_does_not_stand() {
         let leader = all.leader().await;
         let other = others.iter().copied().find(|at| *at != leader).unwrap();
         all.node(leader).kill();
-        wait_until("the one that has space", READY, async || {
+        wait_until("the node with free space to become leader", READY, async || {
             let state = all.client(other).state().await.unwrap();
-            assert_ne!(state.leader, Some(all.nodes()[full].peer()), "a full one leads");
+            assert_ne!(
+                state.leader,
+                Some(all.nodes()[full].peer()),
+                "a node with a full disk became leader"
+            );
             (state.leader == Some(all.nodes()[other].peer())).then_some(())
         })
         .await;
@@ -191,8 +198,8 @@ async fn a_full_follower_costs_the_leader_no_space() {
     disks[full].fill();
     write_much(all.client(leader)).await;
     log_gets_small(&all, leader).await;
-    // Behind the others for good, it takes no writes either, and says so at once.
-    wait_until("that it is not ready", READY, async || {
+    // The follower cannot catch up, so it also rejects writes immediately.
+    wait_until("the node to become unready", READY, async || {
         (!all.client(full).is_ready().await).then_some(())
     })
     .await;
@@ -203,10 +210,10 @@ async fn a_full_follower_costs_the_leader_no_space() {
     drop((all, disks));
 }
 
-/// The store's folder has the store and what a file system has by itself, and nothing lies beside it.
+/// Asserts that `sled/` contains the store and `lost+found`, and that no `sled.*` sibling exists.
 async fn has_its_store(all: &Cluster) {
     let data = all.nodes()[0].data();
-    wait_until("the store in its folder", READY, async || {
+    wait_until("the store in its directory", READY, async || {
         data.join("sled/store/db").exists().then_some(())
     })
     .await;
@@ -227,7 +234,7 @@ async fn the_store_may_have_a_disk_of_its_own() {
     all.start_all();
     all.ready().await;
     has_its_store(&all).await;
-    // Nobody waits for it when it is full.
+    // A full store disk does not block writes.
     let key = Key::new("kept");
     disk.fill();
     write_much(all.client(0)).await;
@@ -248,7 +255,7 @@ async fn the_store_may_have_a_disk_of_its_own() {
     }
     assert!(data.join("sled/store.bad.1").exists());
 
-    // By a link, and filled by a restore.
+    // The store directory can also be a symlink, populated by a restore.
     let mut new = all.beside(&Options::default());
     let (data, elsewhere) = (new.nodes()[0].data(), home.path().join("elsewhere"));
     fs::create_dir_all(elsewhere.join("lost+found")).unwrap();
@@ -266,8 +273,8 @@ async fn the_store_may_have_a_disk_of_its_own() {
     drop((new, all, disk));
 }
 
-/// Stands before the system's fsync: the file that `QUORATE_FSYNC` names has the milliseconds that
-/// each takes, or the word EIO, or HANG for as long as it is to hang.
+/// C source of an fsync shim. The file named by `QUORATE_FSYNC` controls it: a delay in
+/// milliseconds, `EIO` to fail, or `HANG` to block until the file changes.
 const SHIM: &str = r#"
 #define _GNU_SOURCE
 #include <errno.h>
@@ -293,7 +300,7 @@ int fdatasync(int fd) { return fault() ? -1 : (int)syscall(SYS_fdatasync, fd); }
 int fsync(int fd) { return fault() ? -1 : (int)syscall(SYS_fsync, fd); }
 "#;
 
-/// Starts the nodes with the library; gives the file by which each node's fsync is told what to do.
+/// Starts three nodes with the fsync shim. Returns each node's control file and the cluster.
 pub(crate) async fn with_shim(dir: &Path, options: &Options) -> Option<(Vec<PathBuf>, Cluster)> {
     let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
     fs::write(&source, SHIM).unwrap();
@@ -327,8 +334,8 @@ async fn a_slow_disk_costs_the_others_no_election() {
     fs::write(&told[slow], "500").unwrap();
     let clients: Vec<_> = others.iter().map(|at| all.client(*at).clone()).collect();
     let writers = Writers::start(&clients, 4);
-    // Each node tells whom it voted for. On a busy machine another one may stand.
-    stays("the slow one does not stand", Duration::from_secs(8), async || {
+    // Check the votes rather than the term: on a busy machine, another node may start an election.
+    stays("the slow node does not campaign", Duration::from_secs(8), async || {
         let states = all.states().await.unwrap_or_default();
         let mut votes =
             states.iter().flat_map(|it| &it.peers).filter_map(|it| it.vote_for.as_ref());
@@ -338,7 +345,7 @@ async fn a_slow_disk_costs_the_others_no_election() {
     let written = writers.acknowledged();
     let history = writers.stop().await;
     assert_eq!((history.refused, history.unknown), (0, 0));
-    assert!(written > 200, "{written} writes: held up by the slow one");
+    assert!(written > 200, "only {written} writes: the slow node delays the cluster");
     fs::remove_file(&told[slow]).unwrap();
     all.agree().await;
     history.check(all.client(slow)).await;
@@ -362,7 +369,7 @@ async fn a_leader_whose_disk_hangs_hands_over() {
         writers.progress(200, READY).await;
     };
     let ((), _, late) = timed(writes_go_on).await;
-    wait_until("that it is not ready", READY, async || {
+    wait_until("the node to become unready", READY, async || {
         (!all.client(hanging).is_ready().await).then_some(())
     })
     .await;

@@ -1,4 +1,5 @@
-//! Services over DNS, asked with `dig` (Debian's package bind9-dnsutils) and with bytes of our own.
+//! Service discovery over DNS, tested with `dig` (Debian package bind9-dnsutils) and with raw
+//! queries.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,20 +16,21 @@ use crate::harness::{Cluster, GrpcClient, Node, Options, READY, wait_until, with
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A node that serves DNS, a client of services there, and where DNS is.
+/// Starts a node that serves DNS. Returns it with a gRPC client and the DNS address.
 async fn start() -> (Cluster, GrpcClient, SocketAddr) {
     let options = Options::default().with("--dns-listen", "127.0.0.1:0");
     let cluster = Cluster::alone(&options).await;
     let node = &cluster.nodes()[0];
     let server = served_at(node).await;
     let mut client = GrpcClient::set_up(node.grpc()).await.expect("a connection");
-    // Lists wait until a node that has just started can be believed; DNS answers SERVFAIL until then.
+    // A new node delays list requests until its registry is synchronized. Until then, DNS returns
+    // SERVFAIL.
     let list = client.ask("ServiceListRequest", &json!({"pageNo": 1, "pageSize": 1})).await;
     assert!(list.expect("a list").is_success());
     (cluster, client, server)
 }
 
-/// Where a node serves DNS that was told to listen at any port of 127.0.0.1.
+/// Returns the DNS address of a node that was started with `--dns-listen 127.0.0.1:0`.
 pub(crate) async fn served_at(node: &Node) -> SocketAddr {
     let path = node.data().join("ports.json");
     let ports = wait_until("the ports", READY, async || std::fs::read(&path).ok()).await;
@@ -43,7 +45,7 @@ async fn register(client: &mut GrpcClient, group: &str, service: &str, instances
     assert!(client.ask("BatchInstanceRequest", &body).await.unwrap().is_success());
 }
 
-/// Some that clients may be sent to, and some that they may not.
+/// Registers routable instances, plus an unhealthy, a disabled and a zero-weight one.
 async fn register_mixed(client: &mut GrpcClient) {
     let instances = json!([
         {"ip": "10.0.0.1", "port": 80, "weight": 2.0},
@@ -56,7 +58,7 @@ async fn register_mixed(client: &mut GrpcClient) {
     register(client, "DEFAULT_GROUP", "com.x.Orders", instances).await;
 }
 
-/// What `dig` prints; `None`, and a line that says why, where there is none.
+/// Returns the output of `dig`. If it is not installed, prints SKIP and returns `None`.
 fn dig(server: SocketAddr, arguments: &[&str]) -> Option<String> {
     let (at, port) = (format!("@{}", server.ip()), server.port().to_string());
     let mut command = Command::new("dig");
@@ -70,7 +72,7 @@ fn dig(server: SocketAddr, arguments: &[&str]) -> Option<String> {
     }
 }
 
-/// The lines of a short answer.
+/// Returns the lines of `dig +short`.
 fn short(server: SocketAddr, name: &str, kind: &str) -> Option<BTreeSet<String>> {
     Some(dig(server, &["+short", name, kind])?.lines().map(str::to_owned).collect())
 }
@@ -114,7 +116,7 @@ async fn dig_finds_those_that_clients_may_be_sent_to() {
     }
 }
 
-/// As the reference calls them since 3.3.
+/// Nacos uses these names since 3.3.
 #[tokio::test]
 async fn services_have_names_below_nacos() {
     let (_cluster, mut client, server) = start().await;
@@ -136,7 +138,7 @@ async fn services_have_names_below_nacos() {
     }
 }
 
-/// As Spring Cloud registers them.
+/// Spring Cloud registers IPv6 addresses in brackets.
 #[tokio::test]
 async fn addresses_in_brackets_are_addresses() {
     let (_cluster, mut client, server) = start().await;
@@ -162,7 +164,7 @@ pub(crate) fn question(name: &str, kind: RecordType, edns: Option<u16>) -> Vec<u
     message.to_vec().unwrap()
 }
 
-/// The length of the answer, and what it says.
+/// Sends a query over UDP. Returns the length of the response and the parsed message.
 pub(crate) async fn over_udp(server: SocketAddr, question: &[u8]) -> (usize, Message) {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     socket.send_to(question, server).await.unwrap();
@@ -185,7 +187,7 @@ async fn what_does_not_fit_a_datagram_comes_over_tcp() {
     let (_cluster, mut client, server) = start().await;
     let many = (0..200).map(|at| json!({"ip": format!("10.0.0.{at}"), "port": 80}));
     register(&mut client, "g.h", "many", many.collect()).await;
-    // A group with a dot is one label.
+    // A group name that contains a dot is still one label.
     let name = "many.g\\.h.public.quorate.";
     for (edns, most) in [(None, 512), (Some(4096), 1232)] {
         let (length, cut) = over_udp(server, &question(name, RecordType::A, edns)).await;

@@ -1,19 +1,20 @@
-//! A loop under load: some node is killed every few seconds, and at the end every acknowledged
-//! write is there, on every node, and nothing that was refused is.
+//! Kills random nodes every few seconds under write load. At the end, every node must have every
+//! acknowledged write and no rejected write.
 
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, Options, Seed, Writers};
 
 const WRITERS: usize = 12;
-/// Between a cluster that is whole and the next kill.
+/// Writes between the cluster's recovery and the next kill.
 const WRITES_BETWEEN: u64 = 200;
-/// For an election, a restart and the writes above, on a busy machine.
+/// Long enough for an election, a restart and those writes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// With fewer acknowledged writes the test has tested little, and goes on. For each second.
+/// Minimum acknowledged writes per second of the configured duration. The test runs longer until it
+/// reaches that total.
 const WRITES_PER_SECOND: u64 = 20;
 
-/// Which nodes die next.
+/// Chooses the nodes to kill next.
 fn victims(seed: &mut Seed, leader: usize) -> Vec<usize> {
     match seed.below(8) {
         0..3 => vec![leader],
@@ -45,7 +46,7 @@ async fn kills_of_any_role_under_load_lose_nothing() {
         victims.iter().for_each(|at| cluster.node(*at).kill());
         kills += victims.len();
         if victims.len() == 1 && seed.below(2) == 0 {
-            // The two others go on for a while before it comes back.
+            // Let the other two nodes advance before the killed node returns.
             writers.progress(WRITES_BETWEEN, PATIENCE).await;
         }
         for at in seed.order(victims.len()) {
@@ -60,7 +61,7 @@ async fn kills_of_any_role_under_load_lose_nothing() {
     for client in cluster.clients() {
         history.check(&client).await;
     }
-    // What the nodes have in memory is what they find on their disks.
+    // The state on disk must match the state in memory.
     cluster.kill_all();
     cluster.start_all();
     cluster.ready().await;
@@ -68,5 +69,5 @@ async fn kills_of_any_role_under_load_lose_nothing() {
     for client in cluster.clients() {
         history.check(&client).await;
     }
-    assert!(kills > 0, "nobody was killed");
+    assert!(kills > 0, "no node was killed");
 }

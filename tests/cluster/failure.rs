@@ -1,4 +1,4 @@
-//! Nodes that are killed while clients write, read and wait.
+//! Failover: nodes are killed or paused while clients write, read and long-poll.
 
 use std::time::{Duration, Instant};
 
@@ -8,9 +8,10 @@ use tokio_util::task::TaskTracker;
 use crate::harness::{Cluster, Key, Probe, Read, Seed, Writers, stays, timed, wait_until, within};
 use crate::poll::{HOLD, SOON, answer, hold};
 
-/// A write waits at most 5 s inside the server, and is answered within this.
+/// Maximum response time of a write. The server's own deadline is 5 s.
 const WRITE_ANSWERED: Duration = Duration::from_secs(6);
-/// The design promises under 3 s without writes after the leader's death; a busy machine gets more.
+/// The design target is under 3 s without writes after the leader fails. This allows for a busy
+/// machine.
 const WRITE_GAP: Duration = Duration::from_secs(10);
 
 #[tokio::test]
@@ -91,7 +92,7 @@ async fn a_stopped_leader_serves_no_stale_linearizable_read() {
     writers.stop().await;
     cluster.client(other).publish(&key, "new").await.acknowledged();
 
-    // It finds this request when it goes on, and may think itself the leader still.
+    // The node reads this request when it resumes, and may still believe that it is the leader.
     let client = cluster.client(stopped).clone();
     let tasks = TaskTracker::new();
     let read = {
@@ -107,7 +108,8 @@ async fn a_stopped_leader_serves_no_stale_linearizable_read() {
     cluster.agree().await;
 }
 
-/// Many short pauses, each a little longer than an election time-out, and one long one.
+/// Pauses the leader for each duration, and asserts that it serves no stale linearizable read when
+/// it resumes.
 async fn check_paused_leaders(pauses: &[Duration]) {
     let cluster = Cluster::start(3).await;
     for (round, pause) in pauses.iter().enumerate() {
@@ -116,7 +118,8 @@ async fn check_paused_leaders(pauses: &[Duration]) {
         cluster.agree().await;
         let stopped = cluster.leader().await;
         let other = cluster.client((stopped + 1) % 3);
-        // The others' answers to what it was sending wait for it, too.
+        // With writes in flight, followers' acknowledgments also wait in the paused leader's
+        // sockets.
         let writers = Writers::start(&[cluster.client(stopped).clone()], 16);
         writers.progress(100, WRITE_GAP).await;
         cluster.nodes()[stopped].signal("STOP");
@@ -126,7 +129,8 @@ async fn check_paused_leaders(pauses: &[Duration]) {
         })
         .await;
         tokio::time::sleep(pause.saturating_sub(began.elapsed())).await;
-        // They wait in its sockets when it goes on, and it may think itself the leader still.
+        // These reads wait in the node's sockets until it resumes, when it may still believe that
+        // it is the leader.
         let mut reads = JoinSet::new();
         for _ in 0..20 {
             let (client, key) = (cluster.client(stopped).clone(), key.clone());
@@ -149,7 +153,7 @@ async fn a_leader_that_was_paused_again_and_again_serves_nothing_stale() {
 }
 
 #[tokio::test]
-#[ignore = "takes 35 s: for those who ask for it"]
+#[ignore = "long: pauses the leader for 30 s"]
 async fn a_leader_that_was_paused_for_thirty_seconds_serves_nothing_stale() {
     check_paused_leaders(&[Duration::from_secs(30)]).await;
 }
@@ -183,7 +187,7 @@ async fn a_node_started_alone_shows_nothing_older() {
         cluster.client(0).publish(&key, content).await.acknowledged();
     }
     cluster.agree().await;
-    // One that led remembers that it did; one that followed, whom.
+    // Test both roles: a former leader and a former follower each persist the last known leader.
     let led = cluster.leader().await;
     for alone in [led, (led + 1) % 3] {
         cluster.kill_all();
@@ -196,8 +200,8 @@ async fn a_node_started_alone_shows_nothing_older() {
     }
 }
 
-/// Without a majority a node does not know what was committed: it may say so, but it may neither
-/// answer with what was before nor tell a listener that its content is gone.
+/// Without a quorum, a node does not know what was committed. It may return 503, but must not
+/// return older content or notify a listener that its config was deleted.
 async fn stays_settled(cluster: &Cluster, alone: usize, key: &Key) {
     let client = cluster.client(alone);
     let poll = TaskTracker::new().spawn(client.poll(&[Probe::of(key, "settled")], HOLD));

@@ -1,4 +1,5 @@
-//! Too few open files: connections leave the log what it needs, and what has no file waits for one.
+//! File descriptor exhaustion. Connections must leave enough descriptors for the Raft log, and
+//! writes must recover once descriptors are available.
 
 use std::ffi::OsString;
 use std::fs;
@@ -10,10 +11,10 @@ use tokio::net::TcpStream;
 use crate::harness::{Client, Cluster, Key, Node, Options, READY, quorate, wait_until};
 use crate::rights::{Guarded, config};
 
-/// A limit far below what any machine has.
+/// A file descriptor limit far below any system default.
 const FILES: usize = 256;
 
-/// One node that may have so few files open, ready.
+/// Starts one node with the low file descriptor limit.
 async fn start() -> Cluster {
     start_with(&Options::small_log()).await
 }
@@ -31,7 +32,7 @@ fn open_files(node: &Node) -> usize {
     fs::read_dir(format!("/proc/{}/fd", node.id())).expect("a running node").count()
 }
 
-/// The newest segment and the newest snapshot: their names grow.
+/// Returns the names of the newest segment and snapshot. Newer names sort later.
 fn newest(node: &Node) -> [Option<OsString>; 2] {
     [("raft", "seg"), ("snapshot", "snap")].map(|(part, suffix)| {
         let entries = fs::read_dir(node.data().join(part)).expect("a directory");
@@ -41,7 +42,7 @@ fn newest(node: &Node) -> [Option<OsString>; 2] {
     })
 }
 
-/// So many connections that say nothing.
+/// Opens `count` idle connections.
 async fn connect(to: SocketAddr, count: usize) -> Vec<TcpStream> {
     let mut open = Vec::new();
     for _ in 0..count {
@@ -65,15 +66,15 @@ async fn write_until_there_are_new_files(node: &Node) {
 async fn connections_leave_the_log_its_files() {
     let all = start().await;
     let node = &all.nodes()[0];
-    // Before it is full.
+    // Open this client's connection before the limit is reached.
     node.client().publish(&Key::new("k"), "1").await.acknowledged();
     let mut open = Vec::new();
     for to in [node.client().address(), node.grpc(), node.peer_address()] {
         open.extend(connect(to, FILES).await);
     }
-    // All of them were looked at: the last one is told so, or closed.
+    // The node has processed all of them once a new connection gets a 503 response.
     let late = Client::new(node.client().address());
-    let crowded = wait_until("a full node", READY, async || {
+    let crowded = wait_until("the connection limit", READY, async || {
         late.get_path("/nacos/v1/cs/configs?dataId=k&group=G").await.ok()
     })
     .await;
@@ -83,7 +84,8 @@ async fn connections_leave_the_log_its_files() {
     assert!((FILES / 2..FILES - FILES / 8).contains(&used), "{used} files are open");
 
     write_until_there_are_new_files(node).await;
-    // A full node is no dead one: restarted, it would send its clients to the next one.
+    // A node at its connection limit stays healthy. A restart would move its clients to the next
+    // node.
     let http = node.client().address().to_string();
     wait_until("health", READY, async || {
         let health = quorate(&["health", "--http", &http]).await;
@@ -112,9 +114,9 @@ async fn what_has_no_file_waits_for_one() {
     for round in 0..3 {
         let key = Key::new(format!("round-{round}"));
         node.client().publish(&key, &content).await.acknowledged();
-        // Fewer than are open: not even a directory can be opened to be synced.
+        // Below the number already open, so not even a directory can be opened for fsync.
         limit(3);
-        wait_until("a write that finds no room in the log", READY, async || {
+        wait_until("a write that fails with too many open files", READY, async || {
             let answer = node.client().try_publish(&Key::new("filler"), &content).await.ok()?;
             answer
                 .text()
@@ -136,7 +138,7 @@ async fn what_has_no_file_waits_for_one() {
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 
-/// Who has no credentials could take all connections, and keep them.
+/// Otherwise, unauthenticated clients could take and hold every connection.
 #[tokio::test]
 async fn in_a_crowd_of_strangers_there_is_room_for_who_is_known() {
     let home = tempfile::tempdir().unwrap();
@@ -149,17 +151,17 @@ async fn in_a_crowd_of_strangers_there_is_room_for_who_is_known() {
         let header = [("accessToken", guarded.token("dev"))];
         known.get_with(&config("dev", "a"), &header).await.is_ok_and(|it| it.status == 200)
     };
-    // Each is refused, and would stay.
+    // Each client is denied but keeps its connection open.
     let mut crowd = Vec::new();
     for _ in 0..FILES {
         let stranger = Client::new(node.client().address());
-        // The last find no room before those before them have gone.
+        // The last ones can connect only after earlier ones are closed.
         drop(stranger.get_path(&config("dev", "a")).await);
         crowd.push(stranger);
         assert!(comes_in().await, "after {}", crowd.len());
     }
     drop(crowd);
-    // These say nothing.
+    // These connections send nothing.
     for to in [node.client().address(), node.grpc()] {
         let silent = connect(to, FILES).await;
         wait_until("room", READY, async || comes_in().await.then_some(())).await;

@@ -1,10 +1,10 @@
-//! How a cluster comes to be, and that it stays one.
+//! Cluster bootstrap, and protection against bootstrapping a second cluster.
 
 use std::time::Duration;
 
 use crate::harness::{Cluster, Key, Options, READY, Role, stays, wait_until};
 
-/// Long enough for a founding that should not be to happen.
+/// Long enough for an unwanted bootstrap to happen.
 const WATCHED: Duration = Duration::from_secs(3);
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn three_found_one_cluster_in_whatever_order_they_start() {
         cluster.node(at).start();
         cluster.nodes()[at].answering().await;
     }
-    // Founding needs all of them.
+    // Bootstrap requires all configured peers.
     stays("no cluster of two", WATCHED, async || {
         let states = cluster.states().await.expect("both answer");
         states.iter().all(|state| state.cluster_id.is_none() && state.leader.is_none())
@@ -93,7 +93,7 @@ async fn a_wiped_node_never_founds_a_second_cluster() {
     .await;
     let others: Vec<usize> = (0..3).filter(|at| *at != wiped).collect();
     let revision = cluster.client(others[0]).publish(&key, "after").await.acknowledged();
-    // Whatever it has become, it either has no cluster or has this one's data.
+    // The node either has no cluster yet or has this cluster's data.
     let state = cluster.client(wiped).state().await.unwrap();
     if state.cluster_id.is_some() {
         wait_until("the wiped node to catch up", READY, async || {
@@ -115,7 +115,7 @@ async fn two_wiped_nodes_never_found_a_second_cluster() {
         cluster.node(at).start();
         cluster.nodes()[at].answering().await;
     }
-    // The two are a majority of the list they were started with, and both are empty.
+    // The two empty nodes form a majority of their configured peers.
     stays("one cluster", WATCHED, async || {
         let states = cluster.states().await.expect("all answer");
         states[1..].iter().all(|state| {

@@ -1,5 +1,4 @@
-//! The gRPC dialect on three nodes: listening at each, publishing at another, and clients that do
-//! not behave.
+//! The gRPC config API: listening and publishing across nodes, and misbehaving clients.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use crate::poll::SOON;
 
 const CHANGED: &str = "ConfigChangeNotifyRequest";
 
-/// A client of each node.
+/// Connects one client to each node.
 async fn clients(cluster: &Cluster) -> Vec<GrpcClient> {
     let mut clients = Vec::new();
     for node in cluster.nodes() {
@@ -23,7 +22,7 @@ async fn clients(cluster: &Cluster) -> Vec<GrpcClient> {
 async fn told(client: &mut GrpcClient, key: &Key) -> Told {
     let told = within("a push", SOON, client.pushed(CHANGED)).await.expect("a push");
     assert_eq!(told.body["dataId"], json!(key.data_id), "{told:?}");
-    assert_eq!(told.body.get("tenant"), None, "the client named no namespace");
+    assert_eq!(told.body.get("tenant"), None, "the client specified no namespace");
     told
 }
 
@@ -46,13 +45,14 @@ async fn a_listener_at_each_node_hears_of_a_publish_at_each() {
         assert!(done.is_success(), "{done:?}");
         for client in &mut clients {
             told(client, &key).await;
-            // Who is told reads the new value.
+            // A notified client reads the new value.
             assert_eq!(client.query(&key).await.unwrap().as_ref(), Some(&content));
             let differs = client.listen(&[(&key, &md5(&content))]).await.unwrap();
             assert_eq!(differs, Vec::<String>::new());
         }
     }
-    // The same content is no change; one that was not fetched is told when listening again.
+    // Publishing the same content is not a change. A change that the client missed is reported when
+    // it listens again.
     clients[0].publish(&key, &content).await.unwrap();
     let differs = clients[1].listen(&[(&key, &md5("other"))]).await.unwrap();
     assert_eq!(differs, std::slice::from_ref(&key.data_id));
@@ -63,7 +63,7 @@ async fn a_listener_at_each_node_hears_of_a_publish_at_each() {
     }
 }
 
-/// Java's client says `text` for all who publish a content alone.
+/// The Java SDK sends the type `text` whenever the caller specifies no type.
 #[tokio::test]
 async fn a_type_that_nobody_says_stays() {
     let cluster = Cluster::start(3).await;
@@ -95,12 +95,13 @@ async fn a_type_that_nobody_says_stays() {
     }
     let refused = cluster.client(2).try_publish(&key, "{").await.unwrap();
     assert_eq!(refused.status, 400, "over HTTP, too");
-    // Who says it can still change it.
+    // An explicit type still replaces the stored type.
     let text = "/nacos/v1/cs/configs?dataId=k&group=G&type=text&content=%7B";
     assert_eq!(cluster.client(1).call("POST", text).await.unwrap().text(), "true");
 }
 
-/// A node that has not applied it yet takes a content for one of another type, or for the first one.
+/// A node that has not applied the previous write would validate against the wrong type, or treat
+/// the config as new.
 #[tokio::test]
 async fn a_content_is_checked_by_the_type_that_another_node_has_just_taken() {
     let cluster = Cluster::start(3).await;
@@ -119,7 +120,7 @@ async fn a_content_is_checked_by_the_type_that_another_node_has_just_taken() {
     }
 }
 
-/// Since 3.3 a client says what it has.
+/// Since Nacos 3.3, a client sends the MD5 of its local copy.
 #[tokio::test]
 async fn a_client_does_not_get_again_what_it_has() {
     let cluster = Cluster::start(1).await;
@@ -155,7 +156,7 @@ async fn a_listener_hears_on_while_the_leader_is_killed() {
     for at in [one, other] {
         told(&mut clients[at], &key).await;
     }
-    // The client of the dead node goes to another one and misses nothing.
+    // The killed node's client reconnects to another node and misses no change.
     let mut moved = GrpcClient::set_up(cluster.nodes()[other].grpc()).await.unwrap();
     let differs = moved.listen(&[(&key, "")]).await.unwrap();
     assert_eq!(differs, std::slice::from_ref(&key.data_id));
@@ -190,11 +191,14 @@ async fn a_lost_acknowledgement_is_retried() {
     cluster.client(0).publish(&key, "1").await.acknowledged();
     let first = within("a push", SOON, client.next()).await.unwrap().unwrap();
     let start = Instant::now();
-    // While it is under way, no other is sent for the key.
+    // While a push is unacknowledged, no other push is sent for the key.
     cluster.client(0).publish(&key, "2").await.acknowledged();
     let again = within("the repeated push", 2 * SOON, client.next()).await.unwrap().unwrap();
     let took = start.elapsed().as_millis();
-    assert!((4000..8500).contains(&took), "3 s and 2 s, repeated after {took} ms");
+    assert!(
+        (4000..8500).contains(&took),
+        "expected a retry after 3 s + 2 s, got one after {took} ms"
+    );
     assert_eq!((&again.kind, &again.body["dataId"]), (&first.kind, &first.body["dataId"]));
     assert_ne!(again.body["requestId"], first.body["requestId"]);
     client.acknowledge(&again).await.unwrap();
@@ -221,11 +225,11 @@ async fn a_client_that_forgets_what_it_acknowledged_is_told_again() {
     }
     for client in [&mut go, &mut sharp, &mut other] {
         let more = tokio::time::timeout(Duration::from_secs(5), client.pushed(CHANGED)).await;
-        assert!(more.is_err(), "once is enough: {more:?}");
+        assert!(more.is_err(), "unexpected extra push: {more:?}");
     }
 }
 
-/// Some clients read what is named to them as changed, and do not say what they have then.
+/// Some clients fetch the configs reported as changed, but do not then listen with the new MD5.
 #[tokio::test]
 async fn who_was_told_of_a_change_hears_of_the_way_back() {
     let cluster = Cluster::start(1).await;
@@ -255,7 +259,7 @@ async fn a_slow_reader_costs_only_itself() {
     for round in 0..3 {
         for (number, key) in keys.iter().enumerate().step_by(10) {
             cluster.client(0).publish(key, &format!("{round}")).await.acknowledged();
-            // Whoever says nothing for long is sent away.
+            // The server closes connections that stay idle.
             if number % 200 == 0 {
                 for client in [&mut slow, &mut other] {
                     client.ask("HealthCheckRequest", &json!({})).await.unwrap();
@@ -270,9 +274,9 @@ async fn a_slow_reader_costs_only_itself() {
             break;
         }
     }
-    // One notice for each key, however often it changed.
+    // Notifications are coalesced to one per key.
     let waiting = cluster.client(0).metric("quorate_grpc_pushes_waiting").await.unwrap();
-    assert!(waiting <= 2.0 * 200.0, "{waiting} notices wait");
+    assert!(waiting <= 2.0 * 200.0, "{waiting} notifications are queued");
 }
 
 #[tokio::test]
@@ -297,13 +301,13 @@ async fn contents_larger_than_any_window_go_both_ways() {
 async fn silence_is_asked_about_and_ends_the_connection() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
-    let asked = within("a question", Duration::from_secs(25), client.next()).await;
+    let asked = within("a liveness probe", Duration::from_secs(25), client.next()).await;
     let asked = asked.unwrap().unwrap();
     assert_eq!(asked.kind, "ClientDetectionRequest");
-    let ended = within("the end", Duration::from_secs(10), client.next()).await;
-    assert_eq!(ended.unwrap(), None, "the stream ends well");
+    let ended = within("the end of the stream", Duration::from_secs(10), client.next()).await;
+    assert_eq!(ended.unwrap(), None, "the stream must end without an error");
     let told = client.ask("HealthCheckRequest", &json!({})).await;
-    // Either the connection is gone, or a new one was made, which is not set up.
+    // Either the connection is closed, or the channel reconnected without connection setup.
     assert!(told.as_ref().map_or(true, |told| told.error_code() == 301), "{told:?}");
 }
 
@@ -311,7 +315,7 @@ async fn silence_is_asked_about_and_ends_the_connection() {
 async fn who_did_not_notice_a_restart_is_told_in_the_end() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::connect(cluster.nodes()[0].grpc()).await.unwrap();
-    // The clients for Python and Go take the first code for a node that starts, and stay.
+    // The Python and Go SDKs treat 301 as a node that is starting, and do not reconnect.
     for code in [301, 500, 500] {
         let told = client.ask("HealthCheckRequest", &json!({})).await.unwrap();
         assert_eq!(told.error_code(), code, "{told:?}");
@@ -324,7 +328,7 @@ async fn who_did_not_notice_a_restart_is_told_in_the_end() {
 async fn a_client_that_only_checks_the_server_is_alive() {
     let cluster = Cluster::start(1).await;
     let mut client = clients(&cluster).await.remove(0);
-    // Silence is asked about after 20 s.
+    // The server probes a connection after 20 s without requests.
     for _ in 0..6 {
         let told = tokio::time::timeout(Duration::from_secs(4), client.next()).await;
         assert!(told.is_err(), "{told:?}");
@@ -350,7 +354,7 @@ async fn a_connection_has_a_few_streams_of_pushes() {
     assert!(client.ask("HealthCheckRequest", &json!({})).await.unwrap().is_success());
 }
 
-/// A client may send its setup and its first request at one time.
+/// A client may send its setup and its first request concurrently.
 #[tokio::test]
 async fn a_request_may_overtake_the_setup() {
     let cluster = Cluster::start(1).await;
@@ -358,7 +362,7 @@ async fn a_request_may_overtake_the_setup() {
     client.open_stream(payload("HealthCheckResponse", "{}")).await.unwrap();
     let speaker = client.speaker();
     let setup = async {
-        // Nothing shows that the request has come and waits.
+        // No event shows that the request has arrived and is waiting.
         tokio::time::sleep(Duration::from_millis(50)).await;
         speaker.send(payload("ConnectionSetupRequest", "{}")).await.unwrap();
     };
@@ -375,11 +379,11 @@ async fn a_server_that_stops_ends_its_streams_well() {
     let address = cluster.nodes()[0].grpc();
     let mut python = GrpcClient::set_up_as(address, "Nacos-Python-Client:v3.2.0").await.unwrap();
     cluster.node(0).signal("TERM");
-    // It takes a good end for none.
+    // The Python SDK does not notice a stream that ends without an error.
     let ended = within("the end of the stream", SOON, python.next()).await.unwrap_err();
     let status = ended.downcast_ref::<tonic::Status>().map(tonic::Status::code);
     assert_eq!(status, Some(tonic::Code::Unavailable), "{ended:#}");
-    // Clients go to another server when their stream ends.
+    // Other clients reconnect to another server when their stream ends.
     let ended = within("the end of the stream", SOON, client.next()).await;
     assert!(matches!(ended, Ok(None)), "{ended:?}");
     let status = cluster.node(0).exit(Duration::from_secs(10)).await;

@@ -1,15 +1,15 @@
-//! What a change of leader costs those who write meanwhile.
+//! Duplicate log entries caused by leadership transfers under write load.
 
 use crate::harness::{Cluster, Options, READY, Writers, cluster, cluster_status, wait_until};
 
-/// Changes of leader.
+/// Number of leadership transfers.
 const CHANGES: u64 = 5;
-/// Writes that are open at one time.
+/// Number of concurrent writes.
 const WRITERS: usize = 96;
-/// Names the binary of an earlier release, to be measured beside this one.
+/// Environment variable with the path of an earlier release's binary, measured for comparison.
 const OLD_BINARY: &str = "QUORATE_OLD_BIN";
 
-/// Entries of the log beyond one for each write, while leadership is handed on under load.
+/// Transfers leadership under load, and returns the number of log entries beyond one per write.
 async fn surplus(binary: Option<&str>) -> u64 {
     let mut all = Cluster::prepare(3, &Options::default()).await;
     for at in 0..3 {
@@ -19,7 +19,7 @@ async fn surplus(binary: Option<&str>) -> u64 {
     }
     all.start_all();
     all.ready().await;
-    // What a new cluster writes by itself comes first.
+    // Wait for the entries that a new cluster writes on its own.
     wait_until("the feature level", READY, async || {
         (cluster_status(all.client(0)).await["featureLevel"].as_u64() > Some(1)).then_some(())
     })
@@ -44,8 +44,8 @@ async fn a_write_that_is_open_while_the_leader_changes_stands_in_the_log_once() 
     if let Ok(old) = std::env::var(OLD_BINARY) {
         println!("the earlier release: {} entries too many", surplus(Some(&old)).await);
     }
-    // Each change of leader writes two: the leader's first entry, and who asked for it, for the audit. Now and
-    // then there is one more than was asked for.
+    // Each transfer adds two entries: the new leader's first entry and the audit record.
+    // Occasionally there is an additional, unrequested leader change.
     let ours = surplus(None).await;
     assert!(ours <= 3 * CHANGES, "{ours} entries too many");
 }

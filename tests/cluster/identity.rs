@@ -1,4 +1,5 @@
-//! Identity apart from address: nodes that move, copies of data directories, lost disks.
+//! Node identity is independent of the address: moved nodes, copied data directories and lost
+//! disks.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,14 +9,14 @@ use crate::harness::{
     wait_until,
 };
 
-/// Long enough for a replacement that should not be to happen.
+/// Long enough for an unwanted replacement to happen.
 const WATCHED: Duration = Duration::from_secs(4);
 
 fn quick_replace() -> Options {
     Options::default().with("--auto-replace-after", "2s")
 }
 
-/// Ids of the members with their peer addresses and whether they vote, as node `at` has them.
+/// Returns each member's ID, peer address and voter flag, as seen by node `at`.
 async fn members(all: &Cluster, at: usize) -> Vec<(String, String, bool)> {
     let status = cluster_status(all.client(at)).await;
     let members = status["members"].as_array().expect("members").iter();
@@ -90,7 +91,7 @@ async fn a_lost_disk_is_replaced_and_the_old_id_never_comes_back() {
     all.node(lost).wipe();
     all.node(lost).start();
     let peer = all.nodes()[lost].peer();
-    wait_until("the empty node in the place of the lost one", READY, async || {
+    wait_until("the empty node to replace the lost one", READY, async || {
         let members = members(&all, other).await;
         let is_new = |it: &&(String, String, bool)| it.1 == peer && it.0 != old && it.2;
         (members.len() == 3 && members.iter().find(is_new).is_some()).then_some(())
@@ -100,7 +101,7 @@ async fn a_lost_disk_is_replaced_and_the_old_id_never_comes_back() {
     all.agree().await;
     assert_eq!(all.client(lost).read(&key).await.as_deref(), Some("before"));
 
-    // The disk is found again: it is of no use any more, and says so.
+    // A node started from the old disk exits and reports that it was removed.
     all.node(lost).kill();
     all.node(lost).restore(&copy);
     all.node(lost).start();
@@ -156,7 +157,7 @@ async fn two_lost_disks_are_never_replaced_by_themselves() {
         (members(&all, leader).await.len() == 7).then_some(())
     })
     .await;
-    stays("the voters that there were", WATCHED, async || {
+    stays("the original voters", WATCHED, async || {
         let now = members(&all, leader).await;
         before.iter().all(|it| now.contains(it))
     })
@@ -164,8 +165,8 @@ async fn two_lost_disks_are_never_replaced_by_themselves() {
     all.client(leader).publish(&Key::new("still"), "writes").await.acknowledged();
 }
 
-/// A follower that runs, and a copy of its data directory. It was taken while nothing wrote, and is as good
-/// as the original.
+/// Returns a running follower and a copy of its data directory. The copy was taken while the node
+/// was stopped, so it is consistent.
 async fn copied(all: &mut Cluster) -> (usize, PathBuf) {
     let at = all.followers().await[0];
     all.node(at).stop().await;
@@ -203,7 +204,7 @@ async fn an_old_copy_of_a_data_directory_is_refused() {
     let (at, copy) = copied(&mut all).await;
     all.client(at).publish(&Key::new("since"), "then").await.acknowledged();
     all.agree().await;
-    // It was started twice since the copy was taken.
+    // After this restart, the node has started twice since the copy was taken.
     all.node(at).stop().await;
     all.node(at).start();
     all.ready().await;
@@ -222,7 +223,7 @@ async fn an_old_copy_with_more_starts_is_known_by_its_log() {
     all.client(at).publish(&Key::new("since"), "then").await.acknowledged();
     let id = all.client(at).state().await.unwrap().node_id;
     let leader = all.leader().await;
-    wait_until("the leader has heard that the node has it all", READY, async || {
+    wait_until("the leader to record that the node has the whole log", READY, async || {
         let status = cluster_status(all.client(leader)).await;
         let members = status["members"].as_array().expect("members");
         let member = members.iter().find(|it| it["id"] == *id)?;
@@ -230,7 +231,7 @@ async fn an_old_copy_with_more_starts_is_known_by_its_log() {
     })
     .await;
     all.node(at).stop().await;
-    // As if the copy had been started often elsewhere.
+    // Simulate a copy that was started many times elsewhere.
     let identity = copy.join("node.json");
     let text = std::fs::read_to_string(&identity).unwrap();
     let (before, _) = text.split_once("\"starts\"").unwrap();

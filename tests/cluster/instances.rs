@@ -1,4 +1,4 @@
-//! Instances that are registered, changed and taken back over HTTP, each time at another node.
+//! Registering, updating and deregistering instances over HTTP, through different nodes.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use crate::harness::{Cluster, GrpcClient, Options, READY, wait_until};
 use crate::poll::SOON;
 
-/// Who is asked waits so long for a node that does not answer, and goes on without it. What took less was
-/// done with all nodes.
+/// A node waits this long for an unresponsive peer and then continues without it. A faster request
+/// therefore reached all nodes.
 const LEFT_OUT: Duration = Duration::from_secs(1);
 
-/// What a request to a node says of an instance, and its answer's text.
+/// Sends an instance request for service `h` to a node, and returns the response body.
 pub(crate) async fn said(
     cluster: &Cluster,
     node: usize,
@@ -23,7 +23,7 @@ pub(crate) async fn said(
     cluster.client(node).call(method, &path).await.unwrap().text().to_owned()
 }
 
-/// All instances as a node lists them.
+/// Returns the instances of service `h` that a node lists.
 pub(crate) async fn hosts(cluster: &Cluster, node: usize) -> Vec<Value> {
     let path = "/nacos/v1/ns/instance/list?serviceName=h";
     let answer = cluster.client(node).get_path(path).await.unwrap();
@@ -37,7 +37,7 @@ async fn what_was_registered_just_now_can_be_taken_back_anywhere() {
     for kind in ["", "&ephemeral=false"] {
         for port in 0..30 {
             assert_eq!(said(&cluster, 0, "POST", port, kind).await, "ok");
-            wait_until("an answer of all nodes", READY, async || {
+            wait_until("a request that reaches all nodes", READY, async || {
                 let begun = Instant::now();
                 assert_eq!(said(&cluster, 1, "DELETE", port, kind).await, "ok");
                 (begun.elapsed() < LEFT_OUT).then_some(())
@@ -63,16 +63,16 @@ async fn operators_shorten_how_long_an_instance_may_be_silent() {
     let times = "&metadata=preserved.heart.beat.interval=1000,preserved.heart.beat.timeout=2000,\
                  preserved.ip.delete.timeout=4000";
     assert_eq!(said(&cluster, 2, "PUT", 80, times).await, "ok");
-    // By the times that nobody shortened it would take 30 s.
+    // With the default timeouts, this would take 30 s.
     wait_until("one instance", 3 * SOON, async || {
         (hosts(&cluster, 1).await.len() == 1).then_some(())
     })
     .await;
-    assert!(begun.elapsed() > Duration::from_secs(4), "not at once");
+    assert!(begun.elapsed() > Duration::from_secs(4), "the instance expired too early");
     assert_eq!(hosts(&cluster, 1).await[0]["port"], json!(81));
 }
 
-/// Its instances are remembered for a minute, and with them it was listed.
+/// Deregistered instances are retained for a minute, and must not keep the service listed.
 #[tokio::test]
 async fn a_removed_service_is_gone_at_once_everywhere() {
     let cluster = Cluster::start(3).await;
@@ -91,7 +91,7 @@ async fn a_removed_service_is_gone_at_once_everywhere() {
             .await;
         }
     };
-    wait_until("a removal that all nodes are told of", 3 * READY, async || {
+    wait_until("a deletion that reaches all nodes", 3 * READY, async || {
         assert_eq!(said(&cluster, 0, "POST", 80, "").await, "ok");
         have(1).await;
         for at in 0..3 {
@@ -111,7 +111,7 @@ async fn a_removed_service_is_gone_at_once_everywhere() {
     assert!(listed(2).await);
 }
 
-/// Who comes to a drained instance's address next is somebody else.
+/// A new instance at a drained instance's address must not inherit its overrides.
 #[tokio::test]
 async fn what_was_said_of_an_instance_ends_when_it_is_taken_back() {
     let cluster = Cluster::start(3).await;
@@ -137,7 +137,7 @@ async fn what_was_said_of_an_instance_ends_when_it_is_taken_back() {
     }
 }
 
-/// Clients take one of several back by a batch without it.
+/// Clients deregister one of several instances by sending a batch without it.
 #[tokio::test]
 async fn what_was_said_of_an_instance_ends_when_its_client_leaves_it_out() {
     let cluster = Cluster::start(1).await;
@@ -181,7 +181,7 @@ async fn a_persistent_instance_is_taken_back_by_who_takes_it_for_another() {
     }
 }
 
-/// Scripts take back what is in a service, and then remove it.
+/// Scripts deregister a service's instances and then delete the service.
 #[tokio::test]
 async fn a_service_is_known_after_its_last_instance() {
     let cluster = Cluster::start(1).await;
@@ -195,7 +195,7 @@ async fn a_service_is_known_after_its_last_instance() {
             assert_eq!(answer.status, status, "{method}{kind}: {}", answer.text());
         }
     }
-    // An empty one is of neither kind.
+    // An empty service is neither ephemeral nor persistent.
     for (method, kind) in
         [("POST", "&ephemeral=false"), ("DELETE", "&ephemeral=false"), ("POST", "")]
     {
@@ -218,7 +218,7 @@ async fn a_beat_describes_an_instance_that_has_an_address() {
     assert_eq!((&hosts[0]["ip"], &hosts[0]["port"]), (&json!("10.0.0.1"), &json!(80)));
 }
 
-/// By its own name, which registering over HTTP would refuse.
+/// The instance has a cluster name that HTTP registration would reject.
 #[tokio::test]
 async fn what_was_registered_over_a_connection_is_taken_back_over_http() {
     let cluster = Cluster::start(3).await;
@@ -249,7 +249,7 @@ async fn a_service_that_was_made_takes_its_first_instance() {
     assert_eq!(hosts(&cluster, 0).await[0]["ephemeral"], json!(true));
 }
 
-/// Since 3.2 a blank name of a cluster is all of them.
+/// Since Nacos 3.2, an empty cluster name selects all clusters.
 #[tokio::test]
 async fn lists_of_v3_have_all_clusters() {
     let cluster = Cluster::start(1).await;
@@ -271,7 +271,7 @@ async fn lists_of_v3_have_all_clusters() {
     }
 }
 
-/// Dubbo's providers say more of themselves than the reference takes.
+/// Dubbo providers send more metadata than Nacos accepts.
 #[tokio::test]
 async fn metadata_may_be_as_long_as_it_is_set() {
     let register = async |cluster: &Cluster, characters: usize| {
@@ -311,7 +311,7 @@ async fn what_is_not_said_of_an_instance_stays() {
         let list = cluster.client(0).get_path(list).await.unwrap();
         let list: Value = serde_json::from_str(list.text()).unwrap();
         let all = list["data"].as_array().unwrap();
-        let it = all.iter().find(|it| it["port"] == json!(port)).expect("it is there");
+        let it = all.iter().find(|it| it["port"] == json!(port)).expect("the instance is listed");
         assert_eq!((&it["weight"], &it["enabled"]), (&json!(5.0), &json!(false)), "{it}");
         assert_eq!(it["metadata"]["a"], "1", "{it}");
     }

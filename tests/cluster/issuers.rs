@@ -1,5 +1,4 @@
-//! Callers who come with a token of somebody else: of a small issuer that these tests start on this machine, with
-//! keys of their own.
+//! Authentication with OIDC bearer tokens, against a mock issuer on loopback with generated keys.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -37,7 +36,7 @@ use tokio_util::task::TaskTracker;
 use crate::harness::{GrpcClient, Options, READY, within};
 use crate::rights::{FORBIDDEN, Guarded, config, operate, run};
 
-/// What an issuer signs with.
+/// An issuer's signing key.
 pub(crate) struct Signer {
     id: &'static str,
     algorithm: Algorithm,
@@ -48,7 +47,7 @@ impl Signer {
     pub(crate) fn rsa(id: &'static str) -> Self {
         let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
         let whole = AsDer::<aws_lc_rs::encoding::Pkcs8V1Der<'_>>::as_der(&pair).unwrap();
-        // What stands before the key itself has this length for keys of 2048 bits (RFC 5208 §5).
+        // Skip the PKCS#8 header, which is 26 bytes long for 2048-bit keys (RFC 5208 §5).
         let key = EncodingKey::from_rsa_der(&whole.as_ref()[26..]);
         Self { id, algorithm: Algorithm::RS256, key }
     }
@@ -76,14 +75,14 @@ impl Signer {
     }
 }
 
-/// An issuer. Its requests are answered until it is dropped.
+/// A mock OIDC issuer. It serves requests until it is dropped.
 pub(crate) struct Issuer {
     pub(crate) url: String,
     pub(crate) address: SocketAddr,
     /// The headers of every request that it has received.
     pub(crate) requests: Arc<Mutex<Vec<HeaderMap>>>,
     pub(crate) keys: Arc<Mutex<Vec<Value>>>,
-    /// How often its keys were fetched.
+    /// Number of JWKS requests received.
     fetched: Arc<AtomicUsize>,
     accepting: JoinHandle<()>,
 }
@@ -95,7 +94,7 @@ impl Drop for Issuer {
 }
 
 impl Issuer {
-    /// `certificate`: the name of its files; none: it speaks plain HTTP.
+    /// Starts an issuer. `certificate` names a TLS fixture. With `None`, it serves plain HTTP.
     pub(crate) async fn start(certificate: Option<&str>, signers: &[&Signer]) -> Self {
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let url = |port| format!("{scheme}://localhost:{port}/realms/x");
@@ -125,7 +124,7 @@ impl Issuer {
                     received.lock().push(request.headers().clone());
                     answer(&its, &answers, &count, &request)
                 };
-                // Who does not trust it breaks off.
+                // A client that does not trust the certificate aborts the handshake.
                 match &tls {
                     None => serve(stream, answer).await,
                     Some(tls) => {
@@ -139,7 +138,7 @@ impl Issuer {
         Self { url, address, requests, keys, fetched, accepting }
     }
 
-    /// What it says of a job of the repository `acme/orders`.
+    /// Returns the token claims of a CI job in the repository `acme/orders`.
     pub(crate) fn claims(&self) -> Value {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
         json!({"iss": self.url, "aud": "quorate", "sub": "repo:acme/orders:ref:refs/heads/main",
@@ -171,7 +170,7 @@ async fn serve(
     answer: impl Fn(Request<Incoming>) -> Response<Full<Bytes>>,
 ) {
     let answer = service_fn(|request| std::future::ready(Ok::<_, Infallible>(answer(request))));
-    // Whether its client has gone before the end is not looked at.
+    // Ignore clients that disconnect early.
     drop(http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await);
 }
 
@@ -204,7 +203,7 @@ fn empty(status: StatusCode) -> Response<Full<Bytes>> {
     Response::builder().status(status).body(Full::default()).unwrap()
 }
 
-/// Status and text of what who has this token gets of a configuration.
+/// Sends a GET request with a bearer token, and returns the status and body.
 pub(crate) async fn read(guarded: &Guarded, token: &str, path: &str) -> (u16, String) {
     let header = ("Authorization", &*format!("Bearer {token}"));
     let answer = guarded.cluster.client(0).get_with(path, &[header]).await.unwrap();
@@ -226,7 +225,10 @@ async fn a_job_comes_in_with_the_token_of_its_issuer() {
     let claims = issuer.claims();
     let path = config("dev", "a");
     let (status, text) = read(&guarded, &first.sign(&claims), &path).await;
-    assert!(status == 403 && text.contains("unsupported"), "nobody has named it: {text}");
+    assert!(
+        status == 403 && text.contains("unsupported"),
+        "the issuer is not configured yet: {text}"
+    );
     issuer.add_to(&guarded).await;
     for signer in [&first, &second] {
         let token = signer.sign(&claims);
@@ -253,7 +255,8 @@ async fn a_job_comes_in_with_the_token_of_its_issuer() {
         let (status, text) = read(&guarded, &first.sign(&changed), &path).await;
         assert!(status == 403 && text.contains(why), "{changed}: {status} {text}");
     }
-    // Made by who has no private key: with the public one as a secret, and with a key of the same name.
+    // Tokens forged without the private key: one uses the public key as an HMAC secret, and the
+    // other uses a different key with the same ID.
     let public = first.public()["n"].as_str().unwrap().to_owned();
     let secret = EncodingKey::from_secret(public.as_bytes());
     let confused = Signer { id: "first", algorithm: Algorithm::HS256, key: secret };
@@ -262,12 +265,16 @@ async fn a_job_comes_in_with_the_token_of_its_issuer() {
         let (status, text) = read(&guarded, &signer.sign(&claims), &path).await;
         assert!(status == 403 && text.contains(why), "{why}: {status} {text}");
     }
-    // Whoever names unknown keys does not have the issuer asked each time.
+    // Unknown key IDs must not cause a JWKS request each time.
     for _ in 0..5 {
         let (status, text) = read(&guarded, &Signer::ec("third").sign(&claims), &path).await;
         assert!(status == 503 && text.contains("issuer"), "{status} {text}");
     }
-    assert_eq!(issuer.fetched.load(Ordering::SeqCst), 2, "by issuer add, and for the first token");
+    assert_eq!(
+        issuer.fetched.load(Ordering::SeqCst),
+        2,
+        "expected one fetch for issuer add and one for the first token"
+    );
 }
 
 #[tokio::test]
@@ -279,7 +286,7 @@ async fn keys_outlive_their_issuer_and_end_when_it_changes_them() {
     let (claims, path) = (issuer.claims(), config("dev", "a"));
     assert_eq!(read(&guarded, &old.sign(&claims), &path).await.0, 200);
     *issuer.keys.lock() = vec![new.public()];
-    // What is known of keys is the process's own.
+    // The key cache is in memory, so a restart clears it.
     guarded.cluster.node(0).stop().await;
     guarded.cluster.node(0).start();
     guarded.cluster.ready().await;
@@ -287,14 +294,22 @@ async fn keys_outlive_their_issuer_and_end_when_it_changes_them() {
     assert_eq!(read(&guarded, &new.sign(&claims), &path).await.0, 200);
     drop(issuer);
     let later = with(&claims, "sub", "another job");
-    assert_eq!(read(&guarded, &new.sign(&later), &path).await.0, 200, "its issuer is away");
+    assert_eq!(
+        read(&guarded, &new.sign(&later), &path).await.0,
+        200,
+        "cached keys must work while the issuer is down"
+    );
     guarded.cluster.node(0).stop().await;
     guarded.cluster.node(0).start();
     guarded.cluster.ready().await;
-    // 403 would be said by who knows.
+    // Without the keys, the node cannot tell whether the token is valid, so it must not return 403.
     assert_eq!(read(&guarded, &new.sign(&claims), &path).await.0, 503);
     run(&guarded.cluster, &["auth", "observe"]).await;
-    assert_eq!(read(&guarded, &new.sign(&claims), &path).await.0, 200, "nobody is refused");
+    assert_eq!(
+        read(&guarded, &new.sign(&claims), &path).await.0,
+        200,
+        "observe mode must deny nothing"
+    );
     let failures = guarded.cluster.client(0).metric("quorate_issuer_failures_total").await;
     assert_eq!(failures.unwrap(), 1.0);
 }
@@ -310,11 +325,11 @@ async fn a_connection_ends_with_its_issuer() {
     let key = json!({"dataId": "a", "group": "g", "tenant": "dev"});
     let told = client.ask_as(&token, "ConfigQueryRequest", &key).await.unwrap();
     assert_eq!(told.body["content"], "x", "{:?}", told.body);
-    // Rights change, and it is still who it was.
+    // The connection stays authenticated when permissions change.
     run(&guarded.cluster, &["role", "grant", "developer", "test:*:*", "r"]).await;
     let test = json!({"dataId": "a", "group": "g", "tenant": "test"});
     let told = client.ask_as(&token, "ConfigQueryRequest", &test).await.unwrap();
-    assert_eq!(told.error_code(), 300, "there is none: {:?}", told.body);
+    assert_eq!(told.error_code(), 300, "expected config not found: {:?}", told.body);
     run(&guarded.cluster, &["issuer", "remove", "ci"]).await;
     let over = async { while let Ok(Some(_)) = client.next().await {} };
     within("the end of the connection", READY, over).await;

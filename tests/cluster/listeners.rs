@@ -1,4 +1,4 @@
-//! Who listens, over all nodes: by key, by address, and publishes that wait for them.
+//! Cluster-wide listener queries by key and by address, and publishes that wait for listeners.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ async fn publish(client: &Client, key: &Key, content: &str, options: &str) -> An
     publish_for("", client, key, content, options).await
 }
 
-/// For clients at these addresses.
+/// Publishes a beta release for the client addresses `ips`, or a formal version if `ips` is empty.
 async fn publish_for(
     ips: &str,
     client: &Client,
@@ -44,8 +44,8 @@ async fn publish_for(
     client.post_with(&path, &[("betaIps", ips)]).await.expect("an answer")
 }
 
-/// Whether each node said who listens there: one that the machine gives no time for a second is left out,
-/// and counted.
+/// Returns whether every node reported its listeners. A node that takes more than a second is
+/// omitted and counted in a header.
 fn is_of_all(answer: &Answer) -> bool {
     answer.header("Quorate-Nodes-Silent").is_none()
 }
@@ -73,7 +73,7 @@ async fn listeners_are_found_by_key_and_by_address_at_every_node() {
     let mut grpc = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     grpc.listen(&[(&key, &md5("now"))]).await.unwrap();
 
-    // A client of gRPC says where it is.
+    // A gRPC client reports its own address.
     let (poll, stream) = ("127.0.0.1", "192.0.2.10");
     let claims = json!({ poll: md5("now"), stream: md5("now") });
     let here = [json!({}), json!({ poll: md5("now") }), json!({ stream: md5("now") })];
@@ -119,7 +119,8 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
     let nobody = publish(cluster.client(0), &key, "one", "wait-for-listeners=all").await;
     assert_eq!(reached(&nobody), (0, 0));
     cluster.agree().await;
-    // One at each node: two polls, and a stream that listens again when it is told to.
+    // One listener per node: two long polls, and a gRPC client that listens again only later in the
+    // test.
     let mut polls = JoinSet::new();
     for at in [0, 1] {
         let (client, key) = (cluster.client(at).clone(), key.clone());
@@ -132,9 +133,9 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
     }
     let mut grpc = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     grpc.listen(&[(&key, &md5("one"))]).await.unwrap();
-    // The same content again is for the same listeners.
+    // Publishing the same content again counts the same listeners.
     let publish_at = async |at: usize, options: &str| {
-        wait_until("an answer of all nodes", 3 * READY, async || {
+        wait_until("a response that covers all nodes", 3 * READY, async || {
             for at in [0, 1] {
                 until_held(cluster.client(at), 1).await;
             }
@@ -156,7 +157,7 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
         until_held(cluster.client(at), 0).await;
     }
 
-    // One that has read it, and does not poll again yet.
+    // A listener counts as reached once it has read the config, even before it polls again.
     let told = async |number: usize| {
         let alone = Key::new(format!("read-{number}"));
         let reader = cluster.client(1);
@@ -171,13 +172,13 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
         tokio::join!(told, reads).0
     };
     let mut numbers = 0..;
-    let told = wait_until("an answer of all nodes", 3 * READY, || {
+    let told = wait_until("a response that covers all nodes", 3 * READY, || {
         let told = told(numbers.next().unwrap());
         async { Some(told.await).filter(is_of_all) }
     });
     assert_eq!(reached(&told.await), (1, 1));
 
-    // Several keys at once, and one listener that hears of both.
+    // A batch of several keys, with one client that listens to both.
     let other = Key::new("awaited-too");
     let mut before = [md5("two"), String::new()];
     let made = loop {
@@ -191,7 +192,7 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
             client.post_json("/quorate/v1/changes", &changes.to_string()).await.expect("an answer")
         };
         let listens_again = async {
-            // A notice of before may come first.
+            // An earlier notification may arrive first.
             while grpc.query(&key).await.unwrap().as_ref() != Some(&content) {
                 within("a push", SOON, grpc.pushed("ConfigChangeNotifyRequest")).await.unwrap();
             }
@@ -208,7 +209,8 @@ async fn a_publish_waits_for_its_listeners_on_all_nodes() {
     assert_ne!(made["listeners"]["reached"], json!(0), "{made}");
 }
 
-/// Neither those of a node that has not applied it yet, nor those that are being told.
+/// This covers listeners on a node that has not applied the write yet, and listeners with a pending
+/// notification.
 #[tokio::test]
 async fn who_has_not_heard_of_a_publish_is_not_counted() {
     let cluster = Cluster::start(3).await;
@@ -225,7 +227,8 @@ async fn who_has_not_heard_of_a_publish_is_not_counted() {
         }
         let options = "wait-for-listeners=all&wait-timeout-ms=50";
         let told = publish(cluster.client(number % 3), &key, &number.to_string(), options).await;
-        // A node that the machine gave no time for a second is named, and its listener not known.
+        // A node that takes more than a second is counted in the header, and its listener is
+        // omitted.
         let silent = told.header("Quorate-Nodes-Silent").map_or(0, |it| it.parse().unwrap());
         let (reached, total) = reached(&told);
         assert_eq!((reached, total + silent), (0, 3), "{number}");
@@ -235,7 +238,7 @@ async fn who_has_not_heard_of_a_publish_is_not_counted() {
 #[tokio::test]
 async fn a_dry_run_tells_for_whom_and_changes_nothing() {
     let cluster = Cluster::start_with(3, &Options::default().steady()).await;
-    // Whatever the leader writes by itself comes before.
+    // Wait for the entries that a new cluster writes on its own.
     cluster.own_level().await;
     let key = Key::new("foretold");
     let revision = cluster.client(0).publish(&key, "one").await.acknowledged();
@@ -243,7 +246,8 @@ async fn a_dry_run_tells_for_whom_and_changes_nothing() {
     let mut polls = JoinSet::new();
     polls.spawn(cluster.client(1).poll(&[Probe::of(&key, "one")], HOLD));
     until_held(cluster.client(1), 1).await;
-    // It was answered that this is out of date, and reads: the way to it is a change for it, too.
+    // This client's MD5 is reported as stale, so it will read the current content. Publishing "two"
+    // is therefore a change for it too.
     let mut ahead = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     ahead.listen(&[(&key, &md5("two"))]).await.unwrap();
     let want = json!({"dryRun": true, "outcome": "update", "reason": null, "md5": md5("two"),
@@ -255,7 +259,7 @@ async fn a_dry_run_tells_for_whom_and_changes_nothing() {
         (body(&foretold), foretold.revision())
     })
     .await;
-    // The same content again is announced to nobody, not even to one that claims another.
+    // Publishing unchanged content notifies no listener, not even one with a different MD5.
     let again = body(&publish(client, &key, "one", "dry-run=true").await);
     let got = (&again["outcome"], &again["listeners"]["addresses"]);
     assert_eq!(got, (&json!("unchanged"), &json!({})));
@@ -281,7 +285,7 @@ async fn a_dry_run_tells_for_whom_and_changes_nothing() {
     assert_eq!(client.read(&key).await.as_deref(), Some("one"));
     assert_eq!(client.state().await.unwrap().revision, revision);
 
-    // Whom a release is no longer for, is told to read again.
+    // A client that a gray release no longer targets is notified to read again.
     let revision = publish_for("127.0.0.1", client, &key, "beta", "").await.revision();
     polls.join_next().await.expect("a poll").expect("no panic").expect("an answer");
     cluster.agree().await;

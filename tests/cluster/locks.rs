@@ -1,4 +1,5 @@
-//! Locks on three nodes, over gRPC as Java's client asks for them and over HTTP with owner and token.
+//! Distributed locks on three nodes: the gRPC API of the Java SDK, and the HTTP API with owners and
+//! fencing tokens.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,8 @@ async fn grpc(client: &mut GrpcClient, operation: &str, key: &str, millis: i64) 
     told.body["result"].clone()
 }
 
-/// A request for a lock with an owner, as Java's client sends it since 3.3: the whole answer.
+/// Sends a lock request with an owner, as the Java SDK does since 3.3, and returns the response
+/// body.
 async fn owned(
     client: &mut GrpcClient,
     operation: &str,
@@ -54,30 +56,35 @@ async fn who_owns_a_lock_takes_it_again_and_who_waits_is_told() {
         (&waits["result"], &waits["lockResult"]["waitPosition"]),
         (&json!(false), &json!(0))
     );
-    assert_eq!(owned(&mut second, "RENEW", RE, "b", -1).await["result"], false, "it is another's");
+    assert_eq!(
+        owned(&mut second, "RENEW", RE, "b", -1).await["result"],
+        false,
+        "another owner holds the lock"
+    );
     assert_eq!(owned(&mut second, "RELEASE", RE, "b", -1).await["result"], false);
     assert_eq!(owned(&mut first, "RENEW", RE, "a", -1).await["result"], true);
-    // Its owner may have come to another node.
+    // The owner may have reconnected to another node.
     let left = owned(&mut second, "RELEASE", RE, "a", -1).await;
     assert_eq!((&left["result"], &left["lockResult"]["reentrantCount"]), (&json!(true), &json!(1)));
     assert_eq!(owned(&mut first, "RELEASE", RE, "a", -1).await["lockResult"]["reentrantCount"], 0);
-    let told = within("a word that it is free", SOON, second.pushed("LockNotificationRequest"));
+    let told =
+        within("a lock availability notification", SOON, second.pushed("LockNotificationRequest"));
     let told = told.await.expect("a push").body;
     assert_eq!((&told["lockKey"], &told["owner"]), (&json!("o"), &json!("b")), "{told}");
     assert_eq!(told["notificationType"], "AVAILABLE");
     assert_eq!(owned(&mut second, "ACQUIRE", RE, "b", 60_000).await["result"], true);
-    // Another kind of the same name is another lock, and its owner takes it once.
+    // A lock of another type with the same name is a separate lock. This one is not reentrant.
     let once = "NON_REENTRANT";
     assert_eq!(owned(&mut first, "ACQUIRE", once, "a", -1).await["result"], true);
     assert_eq!(owned(&mut first, "ACQUIRE", once, "a", -1).await["result"], false);
     assert_eq!(
         owned(&mut first, "CANCEL_WAIT", once, "a", -1).await["result"],
         false,
-        "nobody waits"
+        "there is no waiter"
     );
 }
 
-/// Status and answer.
+/// Sends a lock request over HTTP, and returns the status and body.
 async fn http(cluster: &Cluster, node: usize, what: &str, body: &Value) -> (u16, Value) {
     let path = format!("/quorate/v1/locks/{what}");
     let answer = cluster.client(node).post_json(&path, &body.to_string()).await.unwrap();
@@ -89,11 +96,11 @@ async fn one_client_at_a_time_holds_a_lock_whatever_the_node() {
     let cluster = Cluster::start(3).await;
     let mut first = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let mut second = GrpcClient::set_up(cluster.nodes()[1].grpc()).await.unwrap();
-    assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, false, "nobody holds it");
+    assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, false, "the lock is not held");
     assert_eq!(grpc(&mut first, "ACQUIRE", "k", -1).await, true);
     assert_eq!(grpc(&mut first, "ACQUIRE", "k", -1).await, false, "it is not re-entrant");
     assert_eq!(grpc(&mut second, "ACQUIRE", "k", 1000).await, false);
-    assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, true, "anybody may");
+    assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, true, "any client may release it");
     let taken = Instant::now();
     assert_eq!(grpc(&mut second, "ACQUIRE", "k", 300).await, true);
     while grpc(&mut first, "ACQUIRE", "k", 0).await == false {
@@ -101,7 +108,11 @@ async fn one_client_at_a_time_holds_a_lock_whatever_the_node() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(taken.elapsed() >= Duration::from_millis(250), "{:?}", taken.elapsed());
-    assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, true, "expired, and still there");
+    assert_eq!(
+        grpc(&mut second, "RELEASE", "k", 0).await,
+        true,
+        "an expired lock can still be released"
+    );
     assert_eq!(grpc(&mut second, "RELEASE", "k", 0).await, false);
     let body = json!({"lockInstance": {"key": "k", "expiredTime": 1, "lockType": "X"},
         "lockOperationEnum": "ACQUIRE"});
@@ -121,14 +132,18 @@ async fn a_lock_is_renewed_and_released_by_its_token_alone() {
     let (status, told) = http(&cluster, 1, "acquire", &theirs).await;
     assert_eq!((status, &told["owner"]), (409, &json!("me")), "{told}");
     let mut java = GrpcClient::set_up(cluster.nodes()[1].grpc()).await.unwrap();
-    assert_eq!(grpc(&mut java, "ACQUIRE", "job", 1).await, false, "both see the same locks");
+    assert_eq!(
+        grpc(&mut java, "ACQUIRE", "job", 1).await,
+        false,
+        "gRPC and HTTP share the same locks"
+    );
     let with = |token: u64| json!({"name": "job", "token": token, "ttlMs": 60_000});
     assert_eq!(http(&cluster, 2, "renew", &with(token)).await.0, 200);
-    assert_eq!(http(&cluster, 2, "renew", &with(token - 1)).await.0, 409, "not its token");
+    assert_eq!(http(&cluster, 2, "renew", &with(token - 1)).await.0, 409, "wrong token");
     let free = |token: u64| json!({"name": "job", "token": token});
     assert_eq!(http(&cluster, 2, "release", &free(token - 1)).await.0, 409);
     assert_eq!(http(&cluster, 2, "release", &free(token)).await.0, 200);
-    assert_eq!(http(&cluster, 0, "renew", &with(token)).await.0, 409, "it was let go");
+    assert_eq!(http(&cluster, 0, "renew", &with(token)).await.0, 409, "the lock was released");
     let (status, second) = http(&cluster, 1, "acquire", &theirs).await;
     assert!(status == 200 && second["token"].as_u64() > Some(token), "{second}");
     assert_eq!(http(&cluster, 0, "release", &free(token)).await.0, 409, "an old token");
@@ -153,6 +168,6 @@ async fn a_lock_outlives_the_leader_that_gave_it_and_ends_in_time() {
         assert!(taken.elapsed() < TIME + SOON, "it never expires");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // Times in the state are whole milliseconds.
+    // Timestamps in the replicated state are whole milliseconds.
     assert!(asked.elapsed() + Duration::from_millis(2) >= TIME, "{:?}", asked.elapsed());
 }

@@ -1,5 +1,5 @@
-//! People who log in by browser at an issuer: of small ones that these tests start on this machine, where a
-//! code is the nonce that it is changed with.
+//! OIDC browser login (authorization code flow), against mock providers on loopback. The mock uses
+//! the authorization code as the ID token's nonce.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use crate::harness::{GrpcClient, Options, READY, wait_until, within};
 use crate::issuers::Signer;
 use crate::rights::{Guarded, config, run};
 
-/// What an issuer knows.
+/// The mock provider's state.
 pub(crate) struct Known {
     signer: Signer,
-    /// Of `ada`, its one user; `None`: removed.
+    /// The groups of the only user, `ada`. `None` means that the user was deleted.
     groups: Option<Vec<&'static str>>,
-    /// The newest refresh token. It counts, and the one before it.
+    /// The newest refresh token. It and its predecessor are valid.
     refresh_token: usize,
-    /// Where a browser was to come back, as the last code was changed.
+    /// The `redirect_uri` of the last token request.
     returned_to: String,
-    /// Whether its answers to browsers say of whom they are.
+    /// Whether the provider advertises the `iss` authorization response parameter.
     says_who: bool,
     /// `scopes_supported` of the discovery document.
     pub(crate) scopes: Vec<&'static str>,
@@ -43,7 +43,7 @@ pub(crate) struct Known {
     pub(crate) error: Option<Value>,
 }
 
-/// An issuer. Its requests are answered until it is dropped.
+/// A mock OIDC provider. It serves requests until it is dropped.
 pub(crate) struct Provider {
     pub(crate) url: String,
     pub(crate) known: Arc<Mutex<Known>>,
@@ -79,28 +79,28 @@ impl Provider {
                 let answer = service_fn(async |request| {
                     Ok::<_, Infallible>(answer(&its, &shared, request).await)
                 });
-                // Whether its client has gone before the end is not looked at.
+                // Ignore clients that disconnect early.
                 drop(http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await);
             }
         });
         Self { url, known, accepting }
     }
 
-    /// Lets people in who are of its group `shop`.
+    /// Configures this provider for logins by members of the group `shop`.
     pub(crate) async fn add_to(&self, guarded: &Guarded, name: &str) -> String {
         let add = ["issuer", "add", name, "--url", &self.url, "--audience", "console", "--login"];
         let more = ["--claim", "groups=shop", "--role", "developer"];
         run(&guarded.cluster, &[&add[..], &more].concat()).await
     }
 
-    /// How often it was asked for tokens.
+    /// Returns the number of successful token requests.
     fn asked(&self) -> usize {
         self.known.lock().refresh_token
     }
 
     async fn asked_again(&self) {
         let before = self.asked();
-        wait_until("two more questions", READY, async || {
+        wait_until("two more token requests", READY, async || {
             (self.asked() >= before + 2).then_some(())
         })
         .await;
@@ -130,7 +130,7 @@ async fn answer(
             known.authorization = authorization.unwrap_or_default().to_owned();
             known.tokens(url, &body)
         }
-        path => panic!("nobody asks for {path}"),
+        path => panic!("unexpected request for {path}"),
     };
     let mut response = Response::new(Full::new(told.to_string().into()));
     *response.status_mut() = status;
@@ -146,7 +146,7 @@ impl Known {
             let mut pairs = form.split('&').filter_map(|pair| pair.split_once('='));
             pairs.find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
         };
-        // The answer to the one before may have been lost when the node stopped.
+        // The response to the previous request may have been lost when the node stopped.
         let is_known = of("refresh_token")
             .is_none_or(|it| it.parse().is_ok_and(|it: usize| it + 1 >= self.refresh_token));
         let Some(groups) = self.groups.as_ref().filter(|_| is_known) else {
@@ -166,7 +166,7 @@ impl Known {
     }
 }
 
-/// What the console asks, as a browser sends it.
+/// Sends a login API request as the console does from a browser.
 async fn ask(guarded: &Guarded, what: &str, json: &Value) -> (u16, Value) {
     let client = guarded.cluster.client(0);
     let origin = format!("http://{}", client.address());
@@ -175,7 +175,7 @@ async fn ask(guarded: &Guarded, what: &str, json: &Value) -> (u16, Value) {
     (answer.status, serde_json::from_str(answer.text()).unwrap())
 }
 
-/// A login that a page has begun, and where its browser is to come back.
+/// A login in progress, with its redirect URI.
 pub(crate) struct Begun {
     /// The query of the authorization request.
     pub(crate) query: String,
@@ -195,7 +195,8 @@ pub(crate) async fn begin(guarded: &Guarded, issuer: &str) -> Begun {
     }
 }
 
-/// Ends it with a code of an issuer; `iss`: of whom the answer says to be.
+/// Completes a login with an authorization code. `iss` is the issuer parameter of the authorization
+/// response.
 pub(crate) async fn end(guarded: &Guarded, begun: &Begun, iss: Option<&str>) -> (u16, Value) {
     let kept = &begun.kept;
     let end = json!({"kept": kept, "code": kept["nonce"], "state": kept["state"], "iss": iss});
@@ -214,7 +215,10 @@ pub(crate) async fn reads(guarded: &Guarded, token: &str) -> u16 {
 }
 
 pub(crate) async fn is_kept_out(guarded: &Guarded, token: &str) {
-    wait_until("an end", READY, async || (reads(guarded, token).await == 403).then_some(())).await;
+    wait_until("the token to be rejected", READY, async || {
+        (reads(guarded, token).await == 403).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -227,7 +231,7 @@ async fn who_is_removed_at_an_issuer_is_kept_out_here() {
     let token = log_in(&guarded).await;
     issuer.asked_again().await;
     assert_eq!(reads(&guarded, &token).await, 200);
-    // What is asked with is the cluster's, not the process's.
+    // The refresh token is replicated state, so it survives a restart.
     guarded.cluster.node(0).stop().await;
     guarded.cluster.node(0).start();
     guarded.cluster.ready().await;
@@ -245,7 +249,7 @@ async fn who_is_removed_at_an_issuer_is_kept_out_here() {
     let audit = run(&guarded.cluster, &["audit"]).await;
     assert!(audit.lines().any(|it| it.contains("login end") && it.contains("ada")), "{audit}");
 
-    // Back again, and out of the group.
+    // The user is recreated and then removed from the group.
     issuer.known.lock().groups = Some(vec!["shop"]);
     let newer = log_in(&guarded).await;
     issuer.asked_again().await;
@@ -270,7 +274,8 @@ async fn browser_login_connection_closes_when_token_expires() {
     assert_eq!(reads(&guarded, &token).await, 403);
 }
 
-/// One issuer could have people log in at another, and get the code that this gives (RFC 9700 §4.4).
+/// Mix-up attack: one provider could send users to log in at another and receive the resulting code
+/// (RFC 9700 §4.4).
 #[tokio::test]
 async fn an_answer_of_one_issuer_is_not_taken_for_another() {
     let guarded = Guarded::start(1).await;
@@ -280,7 +285,7 @@ async fn an_answer_of_one_issuer_is_not_taken_for_another() {
         (Provider::start(false).await, Provider::start(false).await, Provider::start(true).await);
     sso.add_to(&guarded, "sso").await;
     let begun = begin(&guarded, "sso").await;
-    assert_eq!(begun.redirect_uri, console, "there is no other");
+    assert_eq!(begun.redirect_uri, console, "a single provider uses the shared redirect URI");
     assert_eq!(end(&guarded, &begun, None).await.0, 200);
     other.add_to(&guarded, "other").await;
     named.add_to(&guarded, "named").await;
@@ -291,7 +296,7 @@ async fn an_answer_of_one_issuer_is_not_taken_for_another() {
         let (status, told) = end(&guarded, &begun, iss).await;
         assert!(status == 403 && told["message"].as_str().unwrap().contains(why), "{told}");
     }
-    // What comes to the address of one is of that one, and the page hears of it.
+    // A provider's own redirect URI determines the `iss` that is passed to the console.
     let come_back = async |path: &str| {
         guarded.cluster.client(0).get_path(&format!("/console/login{path}")).await.unwrap()
     };
@@ -299,14 +304,17 @@ async fn an_answer_of_one_issuer_is_not_taken_for_another() {
     let iss = sso.url.replace(':', "%3A").replace('/', "%2F");
     let next = format!("/console/login?code=c&state=s&iss={iss}");
     assert_eq!((sent_on.status, sent_on.header("location")), (302, Some(&*next)));
-    assert!(sent_on.header("cache-control").unwrap().contains("no-store"), "it has a code");
+    assert!(
+        sent_on.header("cache-control").unwrap().contains("no-store"),
+        "the redirect contains a code"
+    );
     let forged = come_back("/sso?iss=x&code=c").await;
     assert_eq!(forged.header("location"), Some(&*format!("/console/login?code=c&iss={iss}")));
     assert_eq!([come_back("/sso").await.status, come_back("?code=c").await.status], [200; 2]);
     assert_eq!(end(&guarded, &begun, Some(&sso.url)).await.0, 200);
     assert_eq!(sso.known.lock().returned_to, begun.redirect_uri);
 
-    // Who always says of whom an answer is needs no address of its own.
+    // A provider that always sends `iss` does not need its own redirect URI.
     let begun = begin(&guarded, "named").await;
     assert_eq!(begun.redirect_uri, console);
     assert_eq!(end(&guarded, &begun, None).await.0, 403);

@@ -1,5 +1,5 @@
-//! Does the binary keep its word? Real processes that are killed, stopped, damaged and started
-//! again, seen from outside only.
+//! Black-box tests of the `quorate` binary. They run real processes, and kill, pause, corrupt and
+//! restart them.
 
 #![cfg(test)]
 

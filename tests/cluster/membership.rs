@@ -1,4 +1,4 @@
-//! Changes of the members, by themselves and by an operator.
+//! Automatic and operator-initiated membership changes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -30,7 +30,7 @@ async fn from_one_to_three_to_five_to_three_under_load() {
         until_voters(&all, 0, count).await;
         writers.progress(100, READY).await;
     }
-    // The leader is among those that go, and not the node that is written to.
+    // Remove the leader, among others, but not the node that receives the writes.
     let going = [2, 4];
     let leader = all.nodes()[4].peer();
     cluster(all.client(0), &["transfer-leader", &leader]).await.done();
@@ -43,7 +43,7 @@ async fn from_one_to_three_to_five_to_three_under_load() {
     until_voters(&all, 0, 3).await;
     let history = writers.stop().await;
     assert_eq!((history.refused, history.unknown), (0, 0), "writes failed");
-    // Who was removed ends and says why.
+    // A removed node exits and logs the reason.
     for at in going {
         assert!(!all.node(at).exit(READY).await.success());
         assert!(all.nodes()[at].log().contains("was removed from this cluster"));
@@ -60,7 +60,7 @@ async fn a_node_that_knows_nothing_yet_denies_nothing() {
     let key = Key::new("a");
     assert!(all.client(0).publish(&key, "1").await.is_acknowledged());
     let at = all.grow(&Options::default());
-    // It finds nobody who lets it in.
+    // Pause the only member, so that the new node cannot join.
     all.nodes()[0].signal("STOP");
     all.node(at).start();
     all.nodes()[at].answering().await;
@@ -81,7 +81,7 @@ async fn a_node_that_knows_nothing_yet_denies_nothing() {
 async fn an_operator_adds_shows_checks_and_removes() {
     let mut all = Cluster::start(3).await;
     let asked = all.followers().await[0];
-    // A node that was told of nobody.
+    // A node that knows no reachable peer.
     let at = all.grow(&Options::default());
     all.node(at).set_flag("--peers", "127.0.0.1:1");
     all.node(at).start();
@@ -155,7 +155,7 @@ async fn removing_a_member_whose_loss_would_break_the_quorum_is_refused() {
     let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
     all.node(dead).kill();
     let peer = all.nodes()[other].peer();
-    wait_until("a refusal", READY, async || {
+    wait_until("the removal to be rejected", READY, async || {
         let refused = cluster(all.client(leader), &["remove", &peer]).await;
         refused.err.contains("only 1 answer").then_some(())
     })
@@ -207,7 +207,7 @@ async fn administration_is_for_this_machine_and_for_who_has_the_secret() {
     let all = Cluster::alone(&Options::default()).await;
     let elsewhere = [("X-Real-IP", "10.0.0.9")];
     let backup = "/quorate/v1/backup?name=x&offset=0&length=1";
-    // How the nodes are is no secret where rights do not count.
+    // Cluster status is public when access control is not enforced.
     for (path, status) in [("/quorate/v1/cluster", 200), (backup, 403)] {
         let answer = all.client(0).get_with(path, &elsewhere).await.unwrap();
         assert_eq!(answer.status, status, "{path}: {answer:?}");
@@ -246,7 +246,7 @@ async fn the_references_raft_operations_do_what_they_say() {
     tokio::time::timeout(Duration::from_secs(1), all.client(next).state()).await.unwrap().unwrap();
 }
 
-/// The lines of a log that an operator is to look at.
+/// Returns the ERROR and WARN lines of a log.
 fn alarms(log: &str) -> Vec<&str> {
     log.lines().filter(|line| line.contains(" ERROR ") || line.contains(" WARN ")).collect()
 }
@@ -254,7 +254,7 @@ fn alarms(log: &str) -> Vec<&str> {
 #[tokio::test]
 async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
     let mut all = Cluster::prepare(3, &Options::small_log()).await;
-    // A disk that is slow is warned of, and this machine's may be.
+    // Use tmpfs, because a slow host disk would cause a warning.
     let _disks: Vec<_> = all.nodes().iter().map(|node| SmallDisk::mount(node.data())).collect();
     for node in all.nodes().iter().filter(|node| node.data().exists()) {
         // A new tmpfs is world-writable, which is worth a warning.
@@ -265,7 +265,7 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
         all.nodes()[at].answering().await;
     }
     let missing = all.nodes()[2].peer();
-    wait_until("who is waited for", READY, async || {
+    wait_until("the missing peer in the status", READY, async || {
         let status = cluster_status(all.client(0)).await;
         let shown = cluster(all.client(0), &["status"]).await.done();
         let is_told = shown.contains(&format!("waits for {missing}\n"));
@@ -275,7 +275,7 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
     let elsewhere = [("X-Real-IP", "10.0.0.9")];
     let told = all.client(0).get_with("/quorate/v1/cluster", &elsewhere).await.unwrap();
     let told: serde_json::Value = serde_json::from_str(told.text()).unwrap();
-    assert_eq!(told["waitsFor"], serde_json::json!([]), "what is wrong is for operators: {told}");
+    assert_eq!(told["waitsFor"], serde_json::json!([]), "only operators may see problems: {told}");
     all.node(2).start();
     all.ready().await;
     all.agree().await;
@@ -307,7 +307,7 @@ async fn a_status_shows_releases_and_the_node_that_was_asked() {
     assert!(shown.contains(&line), "{shown}");
     let status = cluster_status(all.client(asked)).await;
     assert_eq!(status["asked"]["nodeId"], id);
-    assert_ne!(status["nodeId"], id, "the leader tells how far all are");
+    assert_ne!(status["nodeId"], id, "the status must come from the leader");
 }
 
 #[tokio::test]
@@ -317,7 +317,7 @@ async fn a_lost_majority_is_the_last_that_a_leader_says() {
     loses_the_majority(all, leader).await;
 }
 
-/// Who does not lead is not told by openraft that nobody does.
+/// openraft does not tell a follower that there is no leader.
 #[tokio::test]
 async fn a_lost_majority_is_the_last_that_a_follower_says() {
     let all = Cluster::start(3).await;
@@ -333,7 +333,7 @@ async fn a_first_election_that_takes_seconds_is_no_error() {
     }
 }
 
-/// No election tells it, for the term is the same.
+/// The term does not change, so no election announces the leader.
 #[tokio::test]
 async fn a_follower_knows_a_silent_leader_again_at_its_first_call() {
     let mut all = Cluster::start(3).await;
@@ -362,7 +362,7 @@ async fn loses_the_majority(mut all: Cluster, survivor: usize) {
     for at in lost {
         all.node(at).kill();
     }
-    let log = wait_until("a line that names both", READY, async || {
+    let log = wait_until("the quorum loss alarm", READY, async || {
         let log = all.nodes()[survivor].log();
         log.lines().last()?.contains("no majority").then_some(log)
     })
@@ -373,15 +373,15 @@ async fn loses_the_majority(mut all: Cluster, survivor: usize) {
     assert!(lost.iter().all(|at| last.contains(&all.nodes()[*at].peer())), "{last}");
     all.start_all();
     all.ready().await;
-    wait_until("the end of it", READY, async || {
+    wait_until("the alarm to clear", READY, async || {
         all.nodes()[survivor].log().contains("over: no majority").then_some(())
     })
     .await;
-    // Ids are those of the status.
+    // Logs use hexadecimal node IDs, as the status does.
     let decimal = u64::from_str_radix(&all.client(0).state().await.unwrap().node_id, 16).unwrap();
     for node in all.nodes() {
         assert!(!node.log().contains(&decimal.to_string()), "{}", node.log());
-        wait_until("the end of each problem", READY, async || {
+        wait_until("every alarm to clear", READY, async || {
             let log = node.log();
             (log.matches(" ERROR ").count() == log.matches(" over: ").count()).then_some(())
         })

@@ -1,4 +1,5 @@
-//! What is of others: nobody hears of it, changes it or has a node connect to it, whatever the way.
+//! Tenant isolation. No API lets a user read or change another tenant's data, or direct a health
+//! check at a forbidden address.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, TcpListener as Silent};
@@ -29,7 +30,7 @@ async fn nobody_gets_at_what_is_of_others() {
     checked.end().await;
 }
 
-/// Posts a form, or JSON. Polls are held for as long as may be asked for.
+/// Posts a form or JSON body as `user`, with a long poll timeout of 30 s.
 async fn post(guarded: &Guarded, user: &str, path: &str, body: &str) -> (u16, String) {
     let headers = [("accessToken", guarded.token(user)), ("Long-Pulling-Timeout", "30000")];
     let answer = guarded.cluster.client(0).post_form(path, &headers, body).await.unwrap();
@@ -86,7 +87,7 @@ async fn polls_name_what_may_be_read(guarded: &Guarded) {
     assert!(status == 403 && text.contains(FORBIDDEN), "{status} {text}");
 }
 
-/// Check 24. Nor is it told whether something was written since.
+/// Check 24. The response also must not reveal whether the config has changed since.
 async fn changes_are_undone_by_who_may_write(guarded: &Guarded) {
     let write = async |content: &str| {
         let path = format!("{}&content={content}", config("prod", "undo"));
@@ -107,7 +108,8 @@ async fn changes_are_undone_by_who_may_write(guarded: &Guarded) {
 /// Check 25.
 async fn patterns_tell_what_may_be_read(guarded: &Guarded) {
     let mut client = GrpcClient::set_up(guarded.cluster.nodes()[0].grpc()).await.unwrap();
-    // It says that it knows what it may not read, which is there: that is not told to be gone.
+    // The client claims to know an existing key that it may not read. The key must not be reported
+    // as deleted.
     let watch = json!({"groupKeyPattern": "prod>>*>>*", "watchType": "WATCH", "initializing": true,
         "receivedGroupKeys": ["other+orders+prod"]});
     let one = guarded.token("one");
@@ -142,7 +144,7 @@ async fn addresses_are_told_to_who_may_read_them(guarded: &Guarded) {
     let told = ask().await;
     assert_eq!((told.metadata.response_code, told.answers.len()), (ResponseCode::Refused, 0));
     run(&guarded.cluster, &["role", "grant", "dns", "prod:*:naming/*", "r"]).await;
-    // Nodes that have just started say that they do not know.
+    // A node that has just started returns SERVFAIL.
     let told = wait_until("an answer", READY, async || {
         let told = ask().await;
         (told.metadata.response_code == ResponseCode::NoError).then_some(told)
@@ -151,15 +153,15 @@ async fn addresses_are_told_to_who_may_read_them(guarded: &Guarded) {
     assert_eq!(told.answers.len(), 1, "{told:?}");
 }
 
-/// Instances that nodes are to check, and who listens there.
+/// Mock endpoints for testing that health checks do not follow redirects.
 struct Checked {
-    /// Answers that the caller is to ask elsewhere.
+    /// The registered instance. It redirects to `elsewhere`.
     sends_on: TcpListener,
     elsewhere: Silent,
 }
 
 impl Checked {
-    /// The first checks come some seconds later.
+    /// Registers the instance. The first health checks arrive a few seconds later.
     async fn begin(guarded: &Guarded) -> Self {
         let checked =
             Self { sends_on: TcpListener::bind("127.0.0.1:0").await.unwrap(), elsewhere: silent() };
@@ -184,7 +186,7 @@ impl Checked {
         let answer = format!(
             "HTTP/1.1 302 Found\r\nLocation: http://{location}/\r\nContent-Length: 0\r\n\r\n"
         );
-        // By the second check all is done that the first one does.
+        // When the second health check arrives, the first one has finished, including any redirect.
         for _ in 0..2 {
             let (mut stream, _) = within("a check", READY, self.sends_on.accept()).await.unwrap();
             let mut asked = [0; 1024];
@@ -196,7 +198,7 @@ impl Checked {
     }
 }
 
-/// A listener that nobody is to connect to, at the first of these ports that is free.
+/// Binds a listener that must receive no connection, on the first free port in `ports`.
 fn silent_at(ports: &[u16]) -> Silent {
     let bound = ports.iter().find_map(|port| Silent::bind(("127.0.0.1", *port)).ok());
     let listener = bound.expect("a free port");
@@ -213,7 +215,7 @@ fn is_untouched(listener: &Silent) {
     assert_eq!(called, Err(ErrorKind::WouldBlock));
 }
 
-/// Registers an instance there, and waits until the node says that it does not check it.
+/// Registers an instance at `mock`, and waits until the node logs that it will not check it.
 async fn is_not_checked(guarded: &Guarded, mock: Silent) {
     let port = mock.local_addr().unwrap().port();
     let path = "/nacos/v1/ns/instance?serviceName=s&namespaceId=prod&ephemeral=false&ip=127.0.0.1";
@@ -231,7 +233,8 @@ async fn is_not_checked(guarded: &Guarded, mock: Silent) {
 async fn a_node_that_others_reach_connects_to_nobody_on_its_machine() {
     let home = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::prepare_alone(&Guarded::options(&home, Options::default())).await;
-    // The system takes this for the same address (inet_aton), and the node for a name that others may know.
+    // The resolver (inet_aton) maps this form to the same loopback address, but the node treats it
+    // as a host name that other machines can reach.
     let http = cluster.client(0).address();
     let IpAddr::V4(ip) = http.ip() else { panic!("{http}") };
     let [a, b, c, d] = ip.octets().map(u32::from);
@@ -249,13 +252,15 @@ async fn nodes_connect_to_nobody_beyond_the_networks_that_are_named() {
     is_not_checked(&Guarded::start_with(1, options).await, silent()).await;
 }
 
-/// Else whoever registers an instance has a node ask itself, or another one, in its own name.
+/// Otherwise, a user who registers an instance could make a node send requests to itself or a peer
+/// from a trusted address.
 #[tokio::test]
 async fn the_ports_of_nodes_are_not_checked() {
     let options = Options::default().with("--probe-networks", "127.0.0.0/8");
     let guarded = Guarded::start_with(1, options).await;
     let node = &guarded.cluster.nodes()[0];
     let ports = [node.client().address(), node.grpc(), node.peer_address()].map(|it| it.port());
-    // At another address of its machine, so that who listens there would hear of a check.
+    // Use the node's ports on another loopback address, so that the mock would receive any health
+    // check.
     is_not_checked(&guarded, silent_at(&ports)).await;
 }

@@ -1,4 +1,4 @@
-//! Passwords, and bodies of callers who are not known yet: what both may cost a node.
+//! Limits on the resources that password checks and unauthenticated request bodies can use.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -25,7 +25,7 @@ async fn log_in(client: &Client, name: &str, password: &str) -> Answer {
     client.call("POST", &path).await.unwrap()
 }
 
-/// Passwords that the node has checked.
+/// Returns the number of password hashes that the node has verified.
 async fn checks(guarded: &Guarded) -> f64 {
     guarded.cluster.client(0).metric("quorate_password_checks_total").await.unwrap()
 }
@@ -59,7 +59,7 @@ async fn guesses_are_answered_without_a_look(guarded: &Guarded) {
 
 /// Check 34.
 async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
-    // As large as a body may be. There is room for one, and for a part of another.
+    // The maximum body size. The budget fits one such body and part of another.
     const BODY: usize = 32 << 20;
     let client = guarded.cluster.client(0);
     let path = config("dev", "upload");
@@ -72,17 +72,17 @@ async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
              Content-Type: application/x-www-form-urlencoded\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).await.unwrap();
-        // All but the last byte, or as much as is taken.
+        // Send all but the last byte, or as much as the server accepts.
         drop(stream.write_all(&body).await);
         uploads.push(stream);
     }
-    let held = wait_until("bodies that fill their room", READY, async || {
+    let held = wait_until("request bodies to fill their budget", READY, async || {
         let held = client.metric("quorate_body_in_flight_bytes").await.ok()?;
         (held >= (BODY - 1) as f64).then_some(held)
     })
     .await;
     assert!(held <= 2.0 * BODY as f64, "{held}");
-    // Who says at once who it is has room.
+    // A client that authenticates in the headers is still served.
     let content = "x".repeat(30_000);
     let header = [("accessToken", guarded.token("dev"))];
     let answer = client.post_with(&format!("{path}&content={content}"), &header).await.unwrap();
@@ -90,7 +90,7 @@ async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
     for mut stream in uploads {
         drop(stream.write_all(b"x").await);
         let mut answer = Vec::new();
-        // It may have been closed before all was sent.
+        // The server may have closed the connection before the body was complete.
         drop(within("an answer", READY, stream.read_to_end(&mut answer)).await);
         let answer = String::from_utf8(answer).unwrap();
         let is_refused = answer.starts_with("HTTP/1.1 403 ") && answer.contains(NOBODY);
@@ -98,7 +98,7 @@ async fn uploads_of_strangers_have_a_share(guarded: &Guarded) {
     }
 }
 
-/// A fleet that has an old password, as it asks again and again. Check 43.
+/// Check 43. Many clients keep retrying with an outdated password.
 #[tokio::test]
 #[ignore = "long: ten thousand logins"]
 async fn one_wrong_password_is_checked_once_a_minute() {
@@ -115,14 +115,14 @@ async fn one_wrong_password_is_checked_once_a_minute() {
         }
     });
     join_all(fleet).await;
-    // The right one was checked before.
+    // The correct password is already cached.
     let (made, minutes) = (checks(&guarded).await - before, begun.elapsed().as_secs() / 60);
     println!("{made} checks in {minutes} min");
     assert!(made <= 2.0 + minutes as f64, "{made} checks in {minutes} min");
 }
 
-/// A login of a name that nobody has, whose answer is not waited for. Each comes from an address of its own: one
-/// that has guessed often is refused without a check.
+/// Sends a login for an unknown user without waiting for the response. Each login uses its own
+/// source address, because an address with many failures is rejected without a password check.
 async fn guess(client: &Client, number: u32) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     let from = Ipv4Addr::from(0x7f0a_0001 + number);
@@ -134,10 +134,10 @@ async fn guess(client: &Client, number: u32) -> TcpStream {
     stream
 }
 
-/// Check 45. 403 would have clients give up what they have.
+/// Check 45. A 403 response would make clients discard their cached data.
 #[tokio::test]
 async fn who_finds_no_room_to_wait_is_told_to_come_back() {
-    // Many systems let a process open a thousand files until it asks for more.
+    // The default soft limit is about 1,000 open files on many systems.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let guarded = Guarded::start(1).await;
@@ -148,7 +148,7 @@ async fn who_finds_no_room_to_wait_is_told_to_come_back() {
     run(&guarded.cluster, &["user", "add", "late", "--password-file", file.to_str().unwrap()])
         .await;
     let (mut crowd, mut numbers) = (Vec::new(), 0_u32..);
-    // A thousand may wait, and each check leaves room for one more.
+    // The queue holds 1,000 logins, and each completed check frees one slot.
     for number in numbers.by_ref().take(1000) {
         crowd.push(guess(client, number).await);
     }
@@ -157,19 +157,19 @@ async fn who_finds_no_room_to_wait_is_told_to_come_back() {
         for number in numbers.by_ref().take(20) {
             crowd.push(guess(client, number).await);
         }
-        // Who does find room would wait for all the others.
+        // A login that gets a slot would wait behind all the others.
         let answer = timeout(Duration::from_secs(1), log_in(client, "late", PASSWORD)).await;
         if let Ok(answer) = answer {
             break answer;
         }
-        assert!(begun.elapsed() < READY, "there is always room");
+        assert!(begun.elapsed() < READY, "the login queue never filled");
     };
     assert_eq!(refused.status, 503, "{refused:?}");
     assert!(refused.header("retry-after").is_some(), "{refused:?}");
     let login = [("username", "late"), ("password", PASSWORD)];
     let read = client.get_with(&config("dev", "a"), &login).await.unwrap();
     assert_eq!(read.status, 503, "{read:?}");
-    // Who was known before is served meanwhile.
+    // Clients that are already authenticated are still served.
     assert_eq!(guarded.ask("dev", "GET", &config("dev", "a")).await.0, 200);
     drop(crowd);
     wait_until("room", READY, async || {

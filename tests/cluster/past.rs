@@ -1,12 +1,12 @@
-//! History, releases and namespaces on three nodes: the same everywhere, through kills, a snapshot
-//! and a lost copy of the store.
+//! Config history and rollback. History is identical on all nodes and survives kills, snapshots and
+//! the loss of the store.
 
 use serde_json::{Value, json};
 
 use crate::away::outrun;
 use crate::harness::{Answer, Cluster, Key, Options, READY, wait_until};
 
-/// The history of a key at one node, newest first: number, letter, revision's text.
+/// Returns a key's history records from one node, newest first.
 async fn history(all: &Cluster, at: usize, key: &Key) -> Vec<Value> {
     let path = format!(
         "/nacos/v3/admin/cs/history/list?dataId={}&groupName={}&pageSize=500",
@@ -17,7 +17,7 @@ async fn history(all: &Cluster, at: usize, key: &Key) -> Vec<Value> {
     body["data"]["pageItems"].as_array().expect("a page").clone()
 }
 
-/// A follower is killed and comes back by a snapshot. Gives which.
+/// Kills a follower, makes it catch up from a snapshot, and returns its index.
 async fn one_catches_up_by_a_snapshot(all: &mut Cluster) -> usize {
     let away = all.followers().await[0];
     let left_at = all.client(away).state().await.unwrap().applied_index.unwrap();
@@ -50,11 +50,11 @@ async fn history_is_the_same_everywhere_and_survives() {
     for at in 0..3 {
         assert_eq!(history(&all, at, &key).await, want, "node {at} after a kill of all");
     }
-    // By a snapshot, and from nothing but snapshot and log.
+    // History survives snapshot installation, and a rebuild from only the snapshot and log.
     let away = one_catches_up_by_a_snapshot(&mut all).await;
     assert_eq!(history(&all, away, &key).await, want, "after a snapshot");
     all.node(away).kill();
-    // After a snapshot the copy of the store is made anew, and has another name until it is whole.
+    // The store is rebuilt after a snapshot, and has a temporary name until it is complete.
     for copy in std::fs::read_dir(all.nodes()[away].data()).unwrap() {
         let copy = copy.unwrap();
         if copy.file_name().as_encoded_bytes().starts_with(b"sled") {
@@ -88,12 +88,12 @@ async fn a_change_of_several_keys_is_undone_at_another_node() {
         assert_eq!(all.client(at).read(&old).await.as_deref(), Some("before"));
         assert_eq!(all.client(at).read(&new).await, None);
     }
-    // Somebody wrote since: not a second time.
+    // The keys have changed since that revision, so a second rollback conflicts.
     let again = all.client(2).post_json("/quorate/v1/changes/rollback", &body).await.unwrap();
     assert_eq!(again.status, 409, "{again:?}");
 }
 
-/// Sends changes, or what is to be undone: the status, and the answer.
+/// Posts a change or rollback request, and returns the status and body.
 async fn change(all: &Cluster, path: &str, body: &Value) -> (u16, Value) {
     let answer = all.client(0).post_json(path, &body.to_string()).await.unwrap();
     (answer.status, serde_json::from_str(answer.text()).unwrap())
@@ -115,7 +115,7 @@ async fn half_a_change_and_an_overtaken_removal_are_not_undone() {
     all.client(0).publish(&one, "0").await.acknowledged();
     let (status, why) = change(&all, ROLLBACK, &json!({"revision": made["revision"]})).await;
     assert_eq!((status, &why["change"]), (409, &json!(1)), "{why}");
-    // Its record gives way to a hundred others.
+    // Evict the record with 100 newer ones.
     for number in 1..100 {
         all.client(0).publish(&one, &number.to_string()).await.acknowledged();
     }
@@ -134,7 +134,7 @@ async fn half_a_change_and_an_overtaken_removal_are_not_undone() {
     assert_eq!(all.client(0).read(&other).await.as_deref(), Some("x"));
 }
 
-/// The record of a creation shows what was created.
+/// The history record of a creation holds the created content.
 #[tokio::test]
 async fn a_configuration_gets_what_a_record_shows() {
     let all = Cluster::alone(&Options::default()).await;
@@ -147,13 +147,16 @@ async fn a_configuration_gets_what_a_record_shows() {
     let number = |at: usize| records[at]["id"].as_str().unwrap().parse::<u64>().unwrap();
     let (status, why) = change(&all, ROLLBACK, &json!({"history": number(2)})).await;
     assert_eq!(status, 409, "{why}");
-    assert!(why["error"].as_str().unwrap().contains("force"), "it says how: {why}");
+    assert!(
+        why["error"].as_str().unwrap().contains("force"),
+        "the error must mention force: {why}"
+    );
     for (at, shown) in [(2, "first"), (0, "second"), (1, "first")] {
         let forced = json!({"history": number(at), "force": true});
         assert_eq!(change(&all, ROLLBACK, &forced).await.0, 200);
         assert_eq!(all.client(0).read(&key).await.as_deref(), Some(shown), "{}", records[at]);
     }
-    // What created it can still be undone, whatever came since.
+    // The creation can still be reverted, regardless of later changes.
     let path = format!("/nacos/v3/admin/cs/history?dataId=k&groupName=G&nid={}", number(2));
     let record = all.client(0).get_path(&path).await.unwrap();
     let record: Value = serde_json::from_str(record.text()).unwrap();
@@ -164,7 +167,7 @@ async fn a_configuration_gets_what_a_record_shows() {
     assert_eq!(all.client(0).read(&key).await, None);
 }
 
-/// An entry that no message holds would stop the leader's log for good.
+/// A log entry too large for a Raft message would block replication permanently.
 #[tokio::test]
 async fn a_change_larger_than_a_message_is_refused_and_nothing_stops() {
     const COUNT: usize = 8;
@@ -185,7 +188,7 @@ async fn a_change_larger_than_a_message_is_refused_and_nothing_stops() {
     all.client(0).publish(&keys[0], "small").await.acknowledged();
 }
 
-/// What a key has as its version of this number.
+/// Returns the content of version `number`, `kib` KiB long.
 fn version(number: usize, kib: usize) -> String {
     format!("{number:04}").repeat(kib * 256)
 }
@@ -199,7 +202,7 @@ async fn record(all: &Cluster, at: usize, key: &Key, record: &Value) -> Answer {
     all.client(at).get_path(&path).await.unwrap()
 }
 
-/// How many records there are, and the numbers of the versions that the oldest and the newest keep.
+/// Returns the number of history records, and the version numbers in the oldest and the newest.
 async fn ends(all: &Cluster, at: usize, key: &Key, kib: usize) -> (usize, [usize; 2]) {
     let records = history(all, at, key).await;
     let mut found = [0; 2];
@@ -208,12 +211,12 @@ async fn ends(all: &Cluster, at: usize, key: &Key, kib: usize) -> (usize, [usize
         let body: Value = serde_json::from_str(answer.text()).unwrap();
         let content = body["data"]["content"].as_str().expect("a content");
         *found = content.get(..4).unwrap().parse().unwrap();
-        assert!(content == version(*found, kib), "another content than version {found}");
+        assert!(content == version(*found, kib), "the content differs from version {found}");
     }
     (records.len(), found)
 }
 
-/// Snapshots and a short log behind them, for large contents.
+/// Returns snapshot and log retention options suited to large contents.
 fn short_log() -> Options {
     Options::default()
         .with("--snapshot-every-bytes", "8388608")
@@ -235,8 +238,8 @@ async fn memory_does_not_grow_with_old_contents() {
         assert_eq!(ends(&all, 0, &key, KIB).await, (100, [19, 118]), "{how}");
         let counted = all.client(0).metric("quorate_history_bytes").await.unwrap();
         assert!(counted > 200.0 * 1024.0 * 1024.0, "{counted} bytes of history");
-        // What was used for a moment is given back a little later.
-        wait_until("half as much memory as there is history", READY, async || {
+        // The allocator releases temporary memory after a short delay.
+        wait_until("memory use below half the history size", READY, async || {
             (all.nodes()[0].resident_bytes() < MOST_BYTES).then_some(())
         })
         .await;
@@ -255,12 +258,12 @@ async fn old_contents_are_served_after_a_trim_a_restart_and_a_snapshot() {
     let mut all = Cluster::start_with(3, &short_log()).await;
     all.own_level().await;
     let key = Key::new("large");
-    // The oldest give way to those beyond a hundred, and their file is written anew meanwhile.
+    // Records beyond 100 evict the oldest, which also causes the history file to be compacted.
     for number in 0..230 {
         all.client(number % 3).publish(&key, &version(number, KIB)).await.acknowledged();
     }
     all.agree().await;
-    // An update keeps what was there before it.
+    // The record of an update holds the previous content.
     let want = (100, [129, 228]);
     for at in 0..3 {
         assert_eq!(ends(&all, at, &key, KIB).await, want, "node {at}");
@@ -293,7 +296,7 @@ async fn a_damaged_old_content_is_told_and_comes_back_with_a_restart() {
     .await;
     bytes[at] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    // Of the creation, of the first update, of the second one.
+    // There are three records: the creation and two updates.
     let list = "/nacos/v3/admin/cs/history/list?dataId=past&groupName=G";
     let answer = all.client(0).get_path(list).await.unwrap();
     assert_eq!(answer.status, 500, "{answer:?}");

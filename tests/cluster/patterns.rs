@@ -1,5 +1,4 @@
-//! gRPC beside listening to keys: watching patterns, asking clients for their figures, sending them
-//! elsewhere, and limits.
+//! gRPC fuzzy watch, client metrics, connection rebalancing and connection limits.
 
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -23,7 +22,8 @@ async fn watch(client: &mut GrpcClient, pattern: &str, first: bool, known: &[Str
     client.ask("ConfigFuzzyWatchRequest", &body).await.expect("an answer")
 }
 
-/// What a synchronisation says: its type, numbers of its batch, and keys with their change.
+/// Receives a fuzzy watch sync batch. Returns its type, the total and current batch numbers, and
+/// each key with its change type.
 async fn synchronised(client: &mut GrpcClient) -> (String, Value, Value, Vec<String>) {
     let told = within("a batch", SOON, client.pushed(SYNC)).await.expect("a batch").body;
     let contexts = told["contexts"].as_array().expect("contexts").iter();
@@ -52,7 +52,7 @@ async fn a_pattern_is_told_in_batches_and_then_by_changes() {
     cluster.agree().await;
     let mut grpc = client(&cluster, 1).await;
     let pattern = "public>>G>>fz*";
-    // It knows one that is there and one that is gone.
+    // The client knows one existing key and one deleted key.
     let known = [written(0), "fz99+G+public".to_owned()];
     assert!(watch(&mut grpc, pattern, true, &known).await.is_success());
     let mut all = Vec::new();
@@ -71,7 +71,7 @@ async fn a_pattern_is_told_in_batches_and_then_by_changes() {
     let finish = synchronised(&mut grpc).await;
     assert_eq!(finish, ("FINISH_FUZZY_WATCH_INIT_NOTIFY".to_owned(), json!(0), json!(0), vec![]));
 
-    // By writes at other nodes; contents of known keys are none of its affair.
+    // Writes through other nodes are pushed. Content changes of known keys are not.
     cluster.client(0).publish(&key(3), "changed").await.acknowledged();
     cluster.client(2).publish(&Key::new("other2"), "x").await.acknowledged();
     cluster.client(2).publish(&key(60), "new").await.acknowledged();
@@ -79,7 +79,7 @@ async fn a_pattern_is_told_in_batches_and_then_by_changes() {
     cluster.client(0).remove(&key(3)).await.acknowledged();
     assert_eq!(changed(&mut grpc).await, (json!(written(3)), json!("DELETE_CONFIG")));
 
-    // Away, and back with what it knows: told of what it missed.
+    // A client that reconnects with its known keys receives the changes that it missed.
     drop(grpc);
     cluster.client(0).remove(&key(4)).await.acknowledged();
     cluster.client(0).publish(&key(61), "new").await.acknowledged();
@@ -91,7 +91,7 @@ async fn a_pattern_is_told_in_batches_and_then_by_changes() {
     let missed = ("FUZZY_WATCH_DIFF_SYNC_NOTIFY".to_owned(), json!(1), json!(1), keys);
     assert_eq!(synchronised(&mut grpc).await, missed);
 
-    // Watched no longer; one that is watched after it is told first.
+    // Cancel the watch. The next push must be for the pattern that is watched afterwards.
     let body = json!({"groupKeyPattern": pattern, "watchType": "CANCEL_WATCH"});
     assert!(grpc.ask("ConfigFuzzyWatchRequest", &body).await.unwrap().is_success());
     assert!(watch(&mut grpc, "public>>*>>*end", false, &[]).await.is_success());
@@ -113,7 +113,7 @@ async fn patterns_are_limited_and_checked() {
         (told.error_code(), &told.body["message"]),
         (50310, &json!("fuzzy watch pattern over limit"))
     );
-    // A connection that ends gives its patterns back.
+    // Closing a connection releases its patterns.
     drop(grpc);
     let mut grpc = client(&cluster, 0).await;
     let room = async {
@@ -121,13 +121,13 @@ async fn patterns_are_limited_and_checked() {
             tokio::task::yield_now().await;
         }
     };
-    within("room for a pattern", SOON, room).await;
+    within("capacity for a pattern", SOON, room).await;
     for pattern in ["", "public", "public>>G", "public>>G>>d>>e", "a b>>G>>d"] {
         assert_eq!(watch(&mut grpc, pattern, true, &[]).await.error_code(), 400, "{pattern}");
     }
     let body = json!({"groupKeyPattern": "public>>G>>d", "watchType": "PEEP"});
     assert_eq!(grpc.ask("ConfigFuzzyWatchRequest", &body).await.unwrap().error_code(), 400);
-    // More keys than are told: those that fit, and a code that says so.
+    // With more matches than the limit, the client gets keys up to the limit and an error code.
     let publish = |number: usize| json!({"publish": {"group": "G", "dataId": format!("many{number}"), "content": "x"}});
     let changes = json!({"changes": (0..501).map(publish).collect::<Vec<_>>()});
     let made = cluster.client(0).post_json("/quorate/v1/changes", &changes.to_string()).await;
@@ -138,7 +138,7 @@ async fn patterns_are_limited_and_checked() {
     assert_eq!((total, current, keys.len()), (json!(25), json!(1), 20));
 }
 
-/// Answers all questions for figures, and notes which keys the last one was about.
+/// Responds to every client metrics request, and stores the keys of the last one in `keys`.
 async fn answers_always(client: &mut GrpcClient, metrics: Value, keys: &mut Value) {
     loop {
         let told = client.next().await.unwrap().expect("a push");
@@ -164,7 +164,7 @@ async fn clients_are_asked_for_their_figures_at_all_nodes() {
     };
     let mut keys = [Value::Null, Value::Null];
     let [of_one, of_other] = &mut keys;
-    // Whoever does not answer within a second is left out.
+    // A client that does not respond within a second is omitted.
     let figures = json!({"one": "{\"a\":1}", "other": "{}"});
     tokio::select! {
         () = until_is(figures, async || {
@@ -177,7 +177,7 @@ async fn clients_are_asked_for_their_figures_at_all_nodes() {
     let key = |kind: &str| json!({"type": kind, "key": "d+G+public"});
     let want = json!([key("cacheData"), key("snapshotData")]);
     assert_eq!(keys, [want.clone(), want]);
-    // Of the node that is asked only, in the form of v1.
+    // The v1 route covers only the clients of the queried node.
     let path = "/nacos/v1/cs/metrics/current?ip=192.0.2.10";
     tokio::select! {
         () = until_is("{\"one\":\"1\"}".to_owned(), || text(1, path)) => {}
@@ -206,8 +206,8 @@ async fn connections_are_listed_and_sent_elsewhere() {
     assert_eq!((&info["connectionId"], &info["clientIp"]), (&json!(id), &json!("192.0.2.10")));
     assert_eq!((&info["appName"], &info["version"]), (&json!("test"), &json!("Test:v1")));
     assert_eq!(body(0, "/nacos/v2/core/loader/current").await, json!({}));
-    // Of the nodes that answer within a second.
-    let loads = wait_until("an answer of all nodes", READY, async || {
+    // The result includes only nodes that respond within a second.
+    let loads = wait_until("a response that covers all nodes", READY, async || {
         let loads = body(0, "/nacos/v3/admin/core/loader/cluster").await["data"].take();
         (loads["completed"] == true).then_some(loads)
     })
@@ -220,9 +220,10 @@ async fn connections_are_listed_and_sent_elsewhere() {
     let path = "/nacos/v2/core/loader";
     let one = format!("{path}/reloadClient?connectionId={id}&redirectAddress=10.0.0.1:9848");
     assert_eq!(body(1, &one).await, json!("success"));
-    // One of the three, and the two that are over the share of each node, which is one.
+    // `reloadCurrent` resets one of the three clients. `smartReloadCluster` resets the two that
+    // exceed the per-node average of one.
     assert_eq!(body(1, &format!("{path}/reloadCurrent?count=2")).await, json!("success"));
-    // It does nothing, and fails, when a node does not answer.
+    // The request fails without effect if a node does not respond.
     let smart = format!("{path}/smartReloadCluster");
     until_is(json!("Ok"), || body(0, &smart)).await;
     let (tell, mut told) = mpsc::channel(16);
@@ -231,7 +232,7 @@ async fn connections_are_listed_and_sent_elsewhere() {
         let tell = tell.clone();
         listening.spawn(async move {
             while let Ok(reset) = client.pushed("ConnectResetRequest").await {
-                tell.send(reset.body).await.expect("somebody counts");
+                tell.send(reset.body).await.expect("the receiver is open");
             }
         });
     }
@@ -250,7 +251,10 @@ async fn connections_are_listed_and_sent_elsewhere() {
     for method in ["GET", "HEAD"] {
         let path = format!("{path}/reloadCurrent?count=0");
         let told = cluster.client(1).call_as("page.example", method, &path).await.unwrap();
-        assert_eq!(told.status, 403, "{method}: a page sends no client away");
+        assert_eq!(
+            told.status, 403,
+            "{method}: a cross-site page must not be able to reset clients"
+        );
     }
 }
 
@@ -262,22 +266,22 @@ async fn connections_beyond_the_limits_are_closed_at_once() {
     let cluster = Cluster::alone(&options).await;
     let address = cluster.nodes()[0].grpc();
     let (first, second) = (client(&cluster, 0).await, client(&cluster, 0).await);
-    // The third of its address is closed when it sets up.
+    // The third connection from one address is closed during setup.
     assert!(GrpcClient::set_up(address).await.is_err());
     let refused = async || cluster.client(0).metric("quorate_grpc_connections_refused_total").await;
     assert_eq!(refused().await.unwrap(), 1.0);
     drop(first);
     let third =
-        wait_until("room for one more", SOON, async || GrpcClient::set_up(address).await.ok());
+        wait_until("a free connection slot", SOON, async || GrpcClient::set_up(address).await.ok());
     let third = third.await;
     let mut all = vec![second, third];
-    // One more of these than there is room for.
+    // Open one more connection than the total limit allows.
     for _ in 0..3 {
         let Ok(mut more) = GrpcClient::connect(address).await else { break };
         if more.ask("ServerCheckRequest", &json!({})).await.is_ok() {
             all.push(more);
         }
     }
-    assert_eq!(all.len(), 4, "as many as there may be in all");
+    assert_eq!(all.len(), 4, "expected the total connection limit");
     assert!(all[0].ask("HealthCheckRequest", &json!({})).await.unwrap().is_success());
 }

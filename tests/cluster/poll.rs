@@ -1,4 +1,4 @@
-//! Long polls: held on any node, answered by a change made at any node.
+//! Long polls: a change through any node completes the polls held on every node.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::harness::{Answer, Client, Cluster, Key, Probe, READY, Read, wait_until, within};
 
-/// How long the polls of these tests would be held.
+/// The long poll timeout in these tests.
 pub(crate) const HOLD: Duration = Duration::from_secs(120);
-/// An answer in advance takes milliseconds; this is for a busy machine.
+/// A notification takes milliseconds. This allows for a busy machine.
 pub(crate) const SOON: Duration = Duration::from_secs(5);
 
-/// A poll under way in the background.
+/// A long poll that runs in the background.
 pub(crate) type Held = JoinHandle<anyhow::Result<Answer>>;
 
 /// Sends the polls and waits until the node holds them all.
@@ -30,9 +30,9 @@ pub(crate) async fn hold(client: &Client, polls: &[Probe]) -> Vec<Held> {
     held
 }
 
-/// The body that a held poll is answered with.
+/// Waits for a long poll to complete, and returns its response body.
 pub(crate) async fn answer(poll: Held) -> String {
-    let answer = within("the answer of a poll", SOON, poll).await.unwrap().unwrap();
+    let answer = within("the long poll response", SOON, poll).await.unwrap().unwrap();
     assert_eq!(answer.status, 200, "{answer:?}");
     answer.text().to_owned()
 }
@@ -57,7 +57,7 @@ async fn a_poll_on_each_node_hears_of_a_publish_at_each() {
         cluster.client(publisher).publish(&key, &content).await.acknowledged();
         for (at, poll) in held.into_iter().enumerate() {
             assert_eq!(answer(poll).await, key.changed(), "publish {publisher}, poll {at}");
-            // A woken listener reads the new value.
+            // A notified listener reads the new value.
             assert_eq!(cluster.client(at).read(&key).await, Some(content.clone()));
         }
     }
@@ -99,7 +99,7 @@ async fn a_publish_wakes_only_the_listeners_of_its_key() {
     for poll in mines {
         assert_eq!(answer(poll).await, mine.changed());
     }
-    // The same content again is no change.
+    // Publishing the same content is not a change.
     cluster.client(1).publish(&other, "1").await.acknowledged();
     cluster.agree().await;
     for (at, poll) in others.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The process itself: its ports, its health, its end, and who it talks to.
+//! The server process: port binding, health checks, shutdown and supervisor notifications.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -19,7 +19,7 @@ fn quorate(arguments: &[&str]) -> Output {
     Command::new(QUORATE).args(arguments).output().expect("the binary runs")
 }
 
-/// A lone voter has nobody to acknowledge it: its lease must not run out.
+/// A single voter receives no acknowledgments, but its leader lease must not expire.
 #[tokio::test]
 async fn a_single_node_stays_ready_without_load() {
     let mut cluster = Cluster::prepare_alone(&Options::default()).await;
@@ -29,7 +29,7 @@ async fn a_single_node_stays_ready_without_load() {
     stays("ready", Duration::from_secs(5), async || client.is_ready().await).await;
 }
 
-/// The second process says so and leaves the directory of the first as it is.
+/// The second process reports the conflict and leaves the directory unchanged.
 #[tokio::test]
 async fn a_second_process_on_one_directory_is_refused() {
     let mut cluster = Cluster::prepare_alone(&Options::default()).await;
@@ -47,7 +47,7 @@ async fn a_second_process_on_one_directory_is_refused() {
     assert_eq!(fs::read(data.join("node.json")).expect("an identity"), identity);
 }
 
-/// Its clients read, and it may be the one that is to make room.
+/// Clients must still be able to read, and the node itself may have to free the space.
 #[tokio::test]
 async fn a_node_starts_on_a_full_disk() {
     let mut all = Cluster::prepare_alone(&Options::small_log()).await;
@@ -85,7 +85,7 @@ async fn free_ports_are_bound_and_written_down() {
     node.start();
     let path = node.data().join("ports.json");
     let ports: Value = wait_until("ports.json", READY, async || {
-        // Renamed into place: it is whole as soon as it is there.
+        // The file is renamed into place, so it is complete as soon as it exists.
         Some(serde_json::from_slice(&fs::read(&path).ok()?).expect("JSON"))
     })
     .await;
@@ -94,7 +94,7 @@ async fn free_ports_are_bound_and_written_down() {
     assert!(http != 0 && grpc != 0 && peer != 0 && http != grpc && grpc != peer, "{ports}");
 
     let client = Client::new((ip, http).into());
-    // The file appears once HTTP answers.
+    // The file appears once the HTTP port responds.
     client.state().await.expect("an answer");
     wait_until("readiness", READY, async || client.is_ready().await.then_some(())).await;
     client.publish(&Key::new("port"), "0").await.acknowledged();
@@ -112,7 +112,7 @@ async fn health_tells_whether_the_node_is_ready() {
     cluster.node(0).kill();
     check(&["health", "--http", &http], false);
 
-    // It answers, but one of three knows no leader.
+    // One node of three responds, but has no leader.
     let mut cluster = Cluster::prepare(3, &Options::default()).await;
     cluster.node(0).start();
     cluster.nodes()[0].answering().await;
@@ -123,7 +123,7 @@ async fn health_tells_whether_the_node_is_ready() {
 async fn health_finds_the_node_by_its_directory() {
     let mut cluster = Cluster::prepare_alone(&Options::default()).await;
     let node = cluster.node(0);
-    // It is asked on 127.0.0.1: the directory tells ports only.
+    // `health` connects to 127.0.0.1, because the data directory records only ports.
     node.set_flag("--http-listen", "127.0.0.1:0");
     let data = node.data();
     let data = data.to_str().unwrap();
@@ -143,11 +143,11 @@ async fn sigterm_answers_held_polls_and_hands_leadership_over() {
     let other = (leader + 1) % 3;
     cluster.node(leader).stop().await;
     for poll in held {
-        let answer = within("the answer of a poll", SOON, poll).await.unwrap();
-        let answer = answer.expect("answered before the process ended");
+        let answer = within("the long poll response", SOON, poll).await.unwrap();
+        let answer = answer.expect("a response before the process exits");
         assert_eq!((answer.status, answer.text()), (200, ""));
     }
-    // No election time-out passes: the next leader was asked to take over.
+    // Leadership was transferred, so the write does not wait for an election timeout.
     let key = Key::new("handed-over");
     cluster.client(other).publish(&key, "x").await.acknowledged();
     cluster.node(leader).start();
@@ -155,7 +155,8 @@ async fn sigterm_answers_held_polls_and_hands_leadership_over() {
     cluster.agree().await;
 }
 
-/// Who is refused knows that nothing was written, and turns to another node at once.
+/// A client whose connection is refused knows that nothing was written, and can retry on another
+/// node immediately.
 #[tokio::test]
 async fn a_node_that_stops_refuses_new_connections_while_it_ends_open_requests() {
     let mut cluster = Cluster::alone(&Options::default()).await;
@@ -173,11 +174,12 @@ async fn a_node_that_stops_refuses_new_connections_while_it_ends_open_requests()
 
     cluster.node(0).signal("TERM");
     for address in [http, grpc] {
-        wait_until("a refusal", READY, async || TcpStream::connect(address).await.err()).await;
+        wait_until("a refused connection", READY, async || TcpStream::connect(address).await.err())
+            .await;
     }
     let mut answer = String::new();
     open.write_all(form.as_bytes()).await.expect("the request is still open");
-    within("its answer", READY, open.read_to_string(&mut answer)).await.unwrap();
+    within("the response", READY, open.read_to_string(&mut answer)).await.unwrap();
     assert!(answer.ends_with("\r\n\r\ntrue"), "{answer:?}");
     assert!(cluster.node(0).exit(READY).await.success());
 }
@@ -212,7 +214,7 @@ fn the_version_is_told() {
     assert!(output.status.success() && text.contains(env!("CARGO_PKG_VERSION")), "{text}");
 }
 
-/// What systemd and others ask for by `NOTIFY_SOCKET`.
+/// The sd_notify protocol, which systemd and other supervisors request with `NOTIFY_SOCKET`.
 #[tokio::test]
 async fn who_supervises_the_process_is_told_when_it_serves() {
     let home = tempfile::tempdir().unwrap();
@@ -237,7 +239,8 @@ async fn who_supervises_the_process_is_told_when_it_serves() {
     hears("STOPPING=1").await;
 }
 
-/// Wherever it was built: settings of a folder are not those of `cargo install`.
+/// The allocator settings must be built into the binary, because `cargo install` ignores the
+/// repository's Cargo configuration.
 #[test]
 fn memory_that_is_not_used_is_given_back_soon() {
     let mut command = Command::new(QUORATE);

@@ -1,11 +1,11 @@
-//! Rights reach no further than they say, and end when they are said to.
+//! Permissions and credentials grant only their stated scope, and expire on time.
 
 use serde_json::{Value, json};
 
 use crate::harness::{GrpcClient, READY, quorate_with, wait_until, within};
 use crate::rights::{FORBIDDEN, Guarded, NOBODY, PASSWORD, config, log_in, operate, run};
 
-/// What `PUT` makes of a password.
+/// Returns the `PUT` path that changes a user's password.
 fn new_password(name: &str) -> String {
     format!("/nacos/v3/auth/user?username={name}&newPassword=other")
 }
@@ -19,7 +19,7 @@ async fn a_token_with_a_part_of_the_rights_is_not_its_user() {
     let put = cluster.client(0).call_with("PUT", &new_password("dev"), &header).await.unwrap();
     assert!(put.status == 403 && put.text().contains(FORBIDDEN), "{put:?}");
     assert!(log_in(cluster.client(0), "dev", PASSWORD).await.is_some());
-    // All that it may: then its user is who asks.
+    // A token with all of the user's roles acts as the user.
     let token = run(cluster, &["token", "add", "dev"]).await;
     let header = [("accessToken", token.trim())];
     let put = cluster.client(0).call_with("PUT", &new_password("dev"), &header).await.unwrap();
@@ -34,14 +34,18 @@ async fn nobody_speaks_for_others_before_rights_count() {
     assert!(log_in(guarded.cluster.client(0), "nacos", PASSWORD).await.is_some());
 }
 
-/// Names that the server has for itself are no tokens.
+/// Internal credential cache keys are not accepted as tokens.
 #[tokio::test]
 async fn what_is_remembered_is_not_what_was_sent() {
     let guarded = Guarded::start(1).await;
     let cluster = &guarded.cluster;
     run(cluster, &["role", "grant", "anonymous", "dev:*:*", "r"]).await;
     let path = config("dev", "a");
-    assert_eq!(guarded.ask("", "GET", &path).await.0, 200, "remembered from now on");
+    assert_eq!(
+        guarded.ask("", "GET", &path).await.0,
+        200,
+        "this request caches the anonymous caller"
+    );
     for token in ["anonymous", "%02anonymous", "dns", "%02dns"] {
         let path = format!("{path}&accessToken={token}");
         guarded.is_refused("", "GET", &path, "token invalid!").await;
@@ -63,13 +67,17 @@ async fn another_password_ends_all_that_were_one() {
     let change = ["user", "password", "dev", "--generate"];
     let second = run(cluster, &[&change[..], &["--overlap", "1h"]].concat()).await;
     let second = second.trim();
-    assert_eq!([works(first).await, works(second).await], [true; 2], "for an hour");
+    assert_eq!(
+        [works(first).await, works(second).await],
+        [true; 2],
+        "both passwords are valid during the overlap"
+    );
     run(cluster, &change).await;
     assert_eq!([works(first).await, works(second).await], [false; 2]);
-    assert!(works(ci.trim()).await, "it was never the password");
+    assert!(works(ci.trim()).await, "API tokens survive a password change");
 }
 
-/// Nothing is written meanwhile: nobody tells the node that time goes by.
+/// The token must expire even though no write advances the replicated clock.
 #[tokio::test]
 async fn a_token_ends_by_itself() {
     let guarded = Guarded::start(1).await;
@@ -80,7 +88,7 @@ async fn a_token_ends_by_itself() {
         guarded.cluster.client(0).get_with(&path, &header).await.unwrap().status
     };
     assert_eq!(status().await, 200);
-    wait_until("its end", READY, async || (status().await == 403).then_some(())).await;
+    wait_until("the token to expire", READY, async || (status().await == 403).then_some(())).await;
 }
 
 #[tokio::test]
@@ -92,7 +100,7 @@ async fn the_last_administrator_stays_and_is_not_made_anew() {
     guarded.is_refused("dev", "GET", &config("dev", "a"), NOBODY).await;
 }
 
-/// The rules of a namespace say what others may publish there.
+/// A namespace's validation rules restrict what other users may publish there.
 #[tokio::test]
 async fn who_writes_does_not_make_the_rules() {
     let guarded = Guarded::start(1).await;
@@ -109,7 +117,7 @@ async fn who_writes_does_not_make_the_rules() {
     assert_eq!(guarded.ask("dev", "POST", rules).await, (200, "true".to_owned()));
 }
 
-/// Who may write need not be let read.
+/// Write permission does not require read permission.
 #[tokio::test]
 async fn who_may_write_alone_removes_what_it_names() {
     let guarded = Guarded::start(1).await;
@@ -124,7 +132,7 @@ async fn who_may_write_alone_removes_what_it_names() {
     assert_eq!(guarded.ask("nacos", "GET", &config("dev", "a")).await.0, 404);
 }
 
-/// Whoever mistypes a name must not believe that its rights have ended.
+/// An operator who mistypes a name must not believe that access was revoked.
 #[tokio::test]
 async fn what_is_not_there_is_not_said_to_be_taken_away() {
     let guarded = Guarded::start(1).await;
@@ -141,7 +149,7 @@ async fn what_is_not_there_is_not_said_to_be_taken_away() {
     run(&guarded.cluster, &["role", "revoke", "developer", "dev:*:*", "rw"]).await;
 }
 
-/// What a client says of its address is no proof of it.
+/// A client-supplied address is not trusted.
 #[tokio::test]
 async fn refusals_name_the_address_of_the_connection() {
     let guarded = Guarded::start(1).await;
@@ -153,7 +161,7 @@ async fn refusals_name_the_address_of_the_connection() {
     assert!(refusals.contains("127.") && !refusals.contains("203.0.113.9"), "{refusals}");
 }
 
-/// A provider says who it is when it registers, and then gives signs of life alone.
+/// A service provider authenticates when it registers, and then sends only heartbeats.
 #[tokio::test]
 async fn who_registered_before_rights_counted_keeps_its_instances() {
     let guarded = Guarded::start(1).await;
@@ -178,12 +186,12 @@ async fn who_registered_before_rights_counted_keeps_its_instances() {
     run(cluster, &["auth", "enforce", "--anyway"]).await;
     let over = async { while let Ok(Some(_)) = client.next().await {} };
     within("the end of the connection", READY, over).await;
-    assert!(is_listed().await, "while it comes back");
+    assert!(is_listed().await, "the instance must stay listed while the client reconnects");
     let _client = register().await;
     assert!(is_listed().await);
 }
 
-/// From another machine, where there is no key of an operator.
+/// Simulates another machine, where the operator key is not available.
 #[tokio::test]
 async fn an_administrator_logs_in_on_the_command_line() {
     let guarded = Guarded::start(1).await;

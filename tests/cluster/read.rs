@@ -1,4 +1,4 @@
-//! What a read sees, and where.
+//! Read consistency levels and compare-and-set across nodes.
 
 use tokio::task::JoinSet;
 
@@ -26,7 +26,7 @@ async fn a_follower_reads_its_own_write_at_once() {
     assert!(answer.revision() >= revision, "{answer:?}");
 }
 
-/// Writes at each node and reads at each in turn, at once.
+/// Writes through each node, and immediately reads from every node.
 async fn check_fresh_reads(read: fn(u64) -> Read) {
     let cluster = Cluster::start(3).await;
     let key = Key::new("fresh");
@@ -78,7 +78,8 @@ async fn reads_of_all_generations_are_as_fresh_as_asked() {
     }
 }
 
-/// Each makes the leader ask the others, who answer at different times.
+/// Each read makes the leader confirm its leadership with the followers, which respond at different
+/// times.
 #[tokio::test]
 async fn many_linearizable_reads_leave_the_connections_between_nodes_alone() {
     let cluster = Cluster::start(3).await;

@@ -1,4 +1,4 @@
-//! Clients that listen while the whole cluster goes and comes back.
+//! Listeners miss no change when the whole cluster restarts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use crate::harness::{Cluster, GrpcClient, Key, READY, wait_until};
 
 const KEYS: usize = 40;
 const CLIENTS: usize = 6;
-/// Restarts.
+/// Number of cluster restarts.
 const ROUNDS: usize = 2;
 
-/// What one client has of each key.
+/// One client's current content of each key.
 type Known = Arc<Mutex<Vec<String>>>;
 
 #[tokio::test]
@@ -28,7 +28,7 @@ async fn who_comes_back_with_what_it_has_misses_nothing() {
         let (nodes, keys, known) = (nodes.clone(), Arc::clone(&keys), Arc::clone(known));
         clients.spawn(async move {
             for at in (number..).map(|turn| turn % nodes.len()) {
-                // It ends with its connection.
+                // Returns when the connection fails.
                 drop(follow(nodes[at], &keys, &known).await);
                 tokio::task::yield_now().await;
             }
@@ -41,7 +41,7 @@ async fn who_comes_back_with_what_it_has_misses_nothing() {
             all.start_all();
             all.ready().await;
         }
-        // Some change while clients come back, then all.
+        // Change some keys while the clients reconnect, then all keys.
         for (step, every) in [3, 1].into_iter().enumerate() {
             for (number, key) in keys.iter().enumerate().step_by(every) {
                 let content = format!("{round}.{step}");
@@ -52,12 +52,13 @@ async fn who_comes_back_with_what_it_has_misses_nothing() {
                 let ends = known.iter().all(|known| *known.lock() == now);
                 ends.then_some(())
             };
-            wait_until("all heard of all", READY, missed).await;
+            wait_until("every client to receive every change", READY, missed).await;
         }
     }
 }
 
-/// Listens as the client for Java does: to all keys with what it has, then anew to those that differ.
+/// Listens as the Java SDK does: first to all keys with their current MD5s, then again to each key
+/// that changes.
 async fn follow(node: SocketAddr, keys: &[Key], known: &Known) -> anyhow::Result<()> {
     let mut client = GrpcClient::set_up(node).await?;
     let md5s: Vec<String> = known.lock().iter().map(|content| md5(content)).collect();
@@ -69,7 +70,7 @@ async fn follow(node: SocketAddr, keys: &[Key], known: &Known) -> anyhow::Result
             let number = number.expect("one of the keys");
             let content = client.query(&keys[number]).await?.unwrap_or_default();
             known.lock()[number].clone_from(&content);
-            // What differs again is told again.
+            // If the key has changed again, the server pushes another notification.
             client.listen(&[(&keys[number], &md5(&content))]).await?;
         }
         let told = client.pushed("ConfigChangeNotifyRequest").await?;

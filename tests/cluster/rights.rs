@@ -1,4 +1,5 @@
-//! Who may do what, where rights count.
+//! Authentication and authorization with access control enforced, and the shared fixture for such
+//! tests.
 
 use std::net::Ipv4Addr;
 
@@ -9,19 +10,19 @@ use crate::harness::{
     Client, Cluster, GrpcClient, Options, Printed, READY, quorate, wait_until, within,
 };
 
-/// What is said to whoever is not known, and to who may not.
+/// The error messages for an unauthenticated caller and for a caller without permission.
 pub(crate) const NOBODY: &str =
     "Code: 401, Message: User not found! Please check user exist or password is right!.";
 pub(crate) const FORBIDDEN: &str = "Code: 403, Message: authorization failed!.";
 pub(crate) const PASSWORD: &str = "S3cret!x";
 pub(crate) const SECRET: &str = "a secret of all nodes";
 
-/// A cluster in which rights count: `nacos` may do anything, `dev` what is in the namespace of that name,
-/// `one` reads a single configuration of `prod`.
+/// A cluster with access control enforced. `nacos` is an administrator, `dev` can read and write
+/// the namespace `dev`, and `one` can read a single config in `prod`.
 pub(crate) struct Guarded {
     pub(crate) cluster: Cluster,
     tokens: Vec<(&'static str, String)>,
-    /// Has the nodes' secret.
+    /// Holds the cluster secret file.
     _home: TempDir,
 }
 
@@ -55,7 +56,7 @@ impl Guarded {
         Self::of(Cluster::start_with(count, &options).await, home).await
     }
 
-    /// Those of its nodes, whose secret is in that directory.
+    /// Adds the flags that enforce access control, and writes the cluster secret into `home`.
     pub(crate) fn options(home: &TempDir, options: Options) -> Options {
         let secret = home.path().join("secret");
         std::fs::write(&secret, SECRET).expect("a file");
@@ -63,7 +64,7 @@ impl Guarded {
         options.with("--auth", "enforce").with("--cluster-secret-file", secret)
     }
 
-    /// Gives a new cluster its users.
+    /// Creates the test users, roles and configs in a new cluster.
     pub(crate) async fn of(cluster: Cluster, home: TempDir) -> Self {
         let file = home.path().join("password");
         std::fs::write(&file, PASSWORD).expect("a file");
@@ -94,14 +95,14 @@ impl Guarded {
         &self.tokens.iter().find(|(name, _)| *name == user).expect("a user").1
     }
 
-    /// Status and text of an answer.
+    /// Sends a request as `user`, and returns the status and body.
     pub(crate) async fn ask(&self, user: &str, method: &str, path: &str) -> (u16, String) {
         let token = self.token(user);
         let headers = [("accessToken", token)];
         let headers = if token.is_empty() { &[][..] } else { &headers };
         let answer = self.cluster.client(0).call_with(method, path, headers).await;
         let answer = answer.expect("an answer");
-        // Exports are no text.
+        // Export responses are binary.
         (answer.status, String::from_utf8_lossy(&answer.body).into_owned())
     }
 
@@ -116,7 +117,7 @@ pub(crate) fn config(namespace: &str, data_id: &str) -> String {
     format!("/nacos/v1/cs/configs?dataId={data_id}&group={group}&tenant={namespace}")
 }
 
-/// Checks 5, 12, 14 and 15; over gRPC see below.
+/// Checks 5, 12, 14 and 15. gRPC is covered by a separate test below.
 #[tokio::test]
 async fn a_key_is_judged_whatever_the_dialect() {
     let guarded = Guarded::start(1).await;
@@ -147,11 +148,11 @@ async fn a_key_is_judged_whatever_the_dialect() {
     }
     let (_, kept) = guarded.ask("nacos", "GET", &config("prod", "app.yml")).await;
     assert_eq!(kept, "x");
-    // What is judged is what is written.
+    // With conflicting namespace parameters, the write goes to the namespace that was authorized.
     let twice = format!("{}&content=y&tenant=prod&namespaceId=prod", config("dev", "b"));
     assert_eq!(guarded.ask("dev", "POST", &twice).await.0, 200);
     assert_eq!(guarded.ask("nacos", "GET", &config("prod", "b")).await.0, 404);
-    // Its own password is a user's own.
+    // Users can change their own password.
     let own = "/nacos/v3/auth/user?username=dev&newPassword=other";
     assert!(guarded.ask("dev", "PUT", own).await.1.contains("update user ok!"));
     guarded.is_refused("dev", "GET", &config("dev", "a"), "token expired!").await;
@@ -182,7 +183,7 @@ async fn headers_that_anybody_can_send_grant_nothing() {
         (format!("eyJhbGciOiJub25lIn0.{rest}"), "unsupported signature algorithm"),
         (format!("{}x", token.strip_suffix(last).unwrap()), "Invalid signature"),
         ("xyz".to_owned(), "token invalid!"),
-        // Of `nacos`, with a key that documents of the reference show.
+        // A token for `nacos`, signed with a key from the Nacos documentation.
         (
             "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJuYWNvcyIsImV4cCI6NDEwMjQ0NDgwMH0.\
              f1zl3RiDjLY_Pq5GTM-GPv7l2h_TXxGBVBfrDtSPrkg"
@@ -214,14 +215,18 @@ async fn lists_show_what_the_caller_may_read() {
     guarded.is_refused("one", "POST", &publish, FORBIDDEN).await;
     let (_, text) = guarded.ask("dev", "GET", "/nacos/v1/console/namespaces").await;
     let namespaces: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(namespaces["data"], json!([]), "it has rights in none that was made, nor in public");
+    assert_eq!(
+        namespaces["data"],
+        json!([]),
+        "the user has no permission in any existing namespace"
+    );
     let made = "/nacos/v1/console/namespaces?customNamespaceId=dev&namespaceName=dev";
     assert_eq!(guarded.ask("nacos", "POST", made).await.1, "true");
     for path in ["/nacos/v1/console/namespaces", "/nacos/v2/console/namespace/list"] {
         let (_, text) = guarded.ask("dev", "GET", path).await;
         assert!(text.contains("\"dev\"") && !text.contains("\"public\""), "{text}");
     }
-    // Several at once: all or none.
+    // A batch is authorized as a whole.
     let part = |namespace: &str| json!({"publish": {"namespace": namespace, "group": "g", "dataId": "c", "content": "y"}});
     let body = json!({"changes": [part("dev"), part("prod")]}).to_string();
     let path = format!("/quorate/v1/changes?accessToken={}", guarded.token("dev"));
@@ -245,7 +250,7 @@ async fn tokens_end_with_their_password_and_their_user_at_every_node() {
         seen
     };
     let old = guarded.token("dev");
-    wait_until("three nodes that know it", READY, async || {
+    wait_until("all nodes to accept the token", READY, async || {
         (of(old).await == [200; 3]).then_some(())
     })
     .await;
@@ -255,24 +260,30 @@ async fn tokens_end_with_their_password_and_their_user_at_every_node() {
     let file = file.to_str().unwrap();
     let change = ["user", "password", "dev", "--password-file", file];
     run(cluster, &[&change[..], &["--overlap", "1h"]].concat()).await;
-    assert_eq!(of(old).await, [200; 3], "the old one counts on");
+    assert_eq!(of(old).await, [200; 3], "the old token is valid during the overlap");
     let log_in_there = async || log_in(cluster.client(1), "dev", "another").await;
     let new = wait_until("the new password at another node", READY, log_in_there).await;
     run(cluster, &change).await;
-    wait_until("an end", READY, async || (of(old).await == [403; 3]).then_some(())).await;
+    wait_until("the old token to be rejected", READY, async || {
+        (of(old).await == [403; 3]).then_some(())
+    })
+    .await;
     let newest = log_in(cluster.client(2), "dev", "another").await.unwrap();
     for _ in 0..2 {
         run(cluster, &["auth", "rotate-keys"]).await;
     }
-    assert_eq!(of(&newest).await, [200; 3], "signed with a key before");
+    assert_eq!(of(&newest).await, [200; 3], "tokens signed with a previous key stay valid");
     run(cluster, &["user", "remove", "dev"]).await;
     for token in [&new, &newest] {
-        wait_until("an end", READY, async || (of(token).await == [403; 3]).then_some(())).await;
+        wait_until("the token to be rejected", READY, async || {
+            (of(token).await == [403; 3]).then_some(())
+        })
+        .await;
     }
     assert_eq!(log_in(cluster.client(0), "dev", "another").await, None);
 }
 
-/// Check 55; by clients: `interop`.
+/// Check 55. `interop` covers real clients.
 #[tokio::test]
 async fn an_api_token_is_a_password_too() {
     let guarded = Guarded::start(1).await;
@@ -287,7 +298,11 @@ async fn an_api_token_is_a_password_too() {
     };
     assert_eq!(read(&[("Authorization", &format!("Bearer {token}"))]).await, 200);
     assert_eq!(read(&[("username", "ci"), ("password", token)]).await, 200);
-    assert_eq!(read(&[("username", "dev"), ("password", token)]).await, 403, "it is another's");
+    assert_eq!(
+        read(&[("username", "dev"), ("password", token)]).await,
+        403,
+        "the token belongs to another user"
+    );
     let login = log_in(client, "ci", token).await.unwrap();
     assert_eq!(read(&[("accessToken", &login)]).await, 200);
     let listed = run(cluster, &["token", "--json", "list"]).await;
@@ -295,7 +310,7 @@ async fn an_api_token_is_a_password_too() {
     let id = token.split('_').nth(1).unwrap();
     let row = listed["tokens"].as_array().unwrap().iter().find(|it| it["id"] == id);
     let row = row.unwrap_or_else(|| panic!("{listed}"));
-    // It ends in an hour, and was used just now.
+    // The token expires in an hour and was just used.
     let left = row["until"].as_u64().unwrap() - row["used"].as_u64().unwrap();
     assert!((3000..=3600).contains(&left), "{row}");
     assert!(!listed.to_string().contains(token));
@@ -306,8 +321,8 @@ async fn an_api_token_is_a_password_too() {
     );
 }
 
-/// What was found out of a connection's user is kept under the name and the id of a credential, which are no
-/// secrets.
+/// A connection's authentication result is cached under the user name and credential ID, which are
+/// not secret.
 #[tokio::test]
 async fn names_of_credentials_are_no_tokens() {
     let guarded = Guarded::start(1).await;
@@ -323,7 +338,7 @@ async fn names_of_credentials_are_no_tokens() {
         "instance": {"ip": "127.0.0.1", "port": 80}});
     assert!(client.ask_as(token, "InstanceRequest", &instance).await.unwrap().is_success());
     run(cluster, &["role", "unbind", "tester", "ci"]).await;
-    wait_until("a connection that was judged anew", READY, async || {
+    wait_until("the connection to be reauthorized", READY, async || {
         let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=test";
         let (_, text) = guarded.ask("nacos", "GET", list).await;
         (!text.contains("127.0.0.1")).then_some(())
@@ -383,9 +398,9 @@ async fn grpc_asks_who_it_is_and_follows_what_is_taken_back() {
     assert!(told.is_success(), "{:?}", told.body);
     let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=dev";
     assert!(guarded.ask("nacos", "GET", list).await.1.contains("127.0.0.1"));
-    // The connection stays: a changed role must not make services flap.
+    // The connection stays open: a role change must not make services flap.
     run(cluster, &["role", "unbind", "developer", "dev"]).await;
-    wait_until("an instance that is gone", READY, async || {
+    wait_until("the instance to be deregistered", READY, async || {
         let (_, text) = guarded.ask("nacos", "GET", list).await;
         (!text.contains("127.0.0.1")).then_some(())
     })
@@ -426,7 +441,7 @@ async fn who_would_be_refused_is_known_before_rights_count() {
     for part in ["prod:orders", "127.0.0.1", "orders/1.0"] {
         assert!(refusals.contains(part), "{part}: {refusals}");
     }
-    assert_eq!(refusals.matches("orders/1.0").count(), 1, "it was one request: {refusals}");
+    assert_eq!(refusals.matches("orders/1.0").count(), 1, "expected one denial: {refusals}");
     let refused = operate(&cluster, &["auth", "enforce"]).await.refused();
     assert!(
         refused.contains("--anyway") && refused.contains("orders/1.0: w prod:orders"),
@@ -437,7 +452,7 @@ async fn who_would_be_refused_is_known_before_rights_count() {
     assert_eq!(grpc.ask("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);
     let refusals = run(&cluster, &["auth", "refusals"]).await;
     let (_, row) = refusals.split_once("prod:payments").unwrap();
-    assert!(row.split_whitespace().take(2).eq(["r", "1"]), "it was one request: {refusals}");
+    assert!(row.split_whitespace().take(2).eq(["r", "1"]), "expected one denial: {refusals}");
     run(&cluster, &["auth", "enforce", "--anyway"]).await;
     assert_eq!(client.call("POST", &path).await.unwrap().status, 403);
     assert_eq!(client.metric("quorate_auth_enabled").await.unwrap(), 1.0);
@@ -468,7 +483,7 @@ async fn the_first_administrator_is_made_with_the_key_of_the_nodes_machine() {
     }
 }
 
-/// A node that others reach serves nobody before somebody can be known. Check 49.
+/// Check 49. A node on a non-loopback address serves no client until a user exists.
 #[tokio::test]
 async fn the_first_administrator_comes_from_a_file() {
     let home = tempfile::tempdir().unwrap();
@@ -484,7 +499,7 @@ async fn the_first_administrator_comes_from_a_file() {
     for client in cluster.clients() {
         let answer = client.get_path(&config("dev", "a")).await.unwrap();
         assert_eq!(answer.status, 403, "{answer:?}");
-        // Some clients ask once: a node that is ready knows the administrator.
+        // Some clients log in only once, so a ready node must already know the administrator.
         assert!(log_in(&client, "nacos", PASSWORD).await.is_some());
     }
     let path = "/nacos/v3/auth/user/admin?password=x";

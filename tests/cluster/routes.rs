@@ -1,4 +1,4 @@
-//! Whatever route a request takes, its caller is judged; and what is no route leads nowhere.
+//! Every route authorizes its caller, and path variants do not bypass the route table.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::harness::{READY, within};
 use crate::rights::{FORBIDDEN, Guarded, NOBODY, config};
 
-/// Rows of the list of routes: method, path, and what it needs.
+/// Returns the method, path and required access of each route in `docs/routes.md`.
 pub(crate) fn routes() -> Vec<(String, String, String)> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/routes.md");
     let text = std::fs::read_to_string(path).expect("the list");
@@ -24,7 +24,7 @@ pub(crate) fn routes() -> Vec<(String, String, String)> {
     .collect()
 }
 
-/// A path of that list, which may have a parameter already, with more of them.
+/// Appends `query` to a path that may already have a query string.
 pub(crate) fn with_query(path: &str, query: &str) -> String {
     format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' })
 }
@@ -45,7 +45,7 @@ async fn nobody_reaches_more_than_open_routes(guarded: &Guarded) {
     let (mut open, mut closed) = (0, 0);
     for (method, path, need) in routes() {
         let (status, text) = guarded.ask("", &method, &path).await;
-        // Anybody may see the figures until that is taken back.
+        // Anonymous callers can read metrics until that permission is revoked.
         if need == "open" || need == "metrics read" {
             assert!(!text.contains("Code: 401"), "{method} {path}: {status} {text}");
             open += 1;
@@ -53,15 +53,18 @@ async fn nobody_reaches_more_than_open_routes(guarded: &Guarded) {
             assert!(status == 403 && text.contains(NOBODY), "{method} {path}: {status} {text}");
             closed += 1;
         }
-        // What is of the cluster is for those who were granted it.
+        // Cluster-level routes require an explicit grant.
         if need.contains(' ') && need != "metrics read" {
             guarded.is_refused("dev", &method, &path, FORBIDDEN).await;
         }
     }
-    assert!(open > 20 && closed > 220, "{open} and {closed}: are they read?");
+    assert!(
+        open > 20 && closed > 220,
+        "too few routes were parsed: {open} open, {closed} protected"
+    );
 }
 
-/// What there is in `dev`, by all the names that dialects have for it.
+/// A query string that names the resources in `dev` with the parameter names of every API version.
 const OF_DEV: &str = "tenant=dev&namespaceId=dev&namespace=dev&customNamespaceId=dev&namespaceName=x\
     &namespaceDesc=x&dataId=marked&group=g&groupName=g&content=y&type=text&nid=1&id=1&ids=1\
     &serviceName=g%40%40hidden&clusterName=DEFAULT&ip=10.1.2.3&port=80&ephemeral=false&healthy=true\
@@ -84,7 +87,7 @@ async fn nobody_reaches_what_is_of_others(guarded: &Guarded) {
             refused += 1;
             continue;
         }
-        // What is left are lists, which are empty, and what wants to be asked in other words.
+        // The remaining responses are empty lists and parameter errors.
         let is_done = status < 300 && method != "GET" && need != "open";
         let told = ["marked", "whispered", "hidden", "10.1.2.3", "theirs"];
         let is_told = told.into_iter().any(|mark| text.contains(mark));
@@ -122,7 +125,8 @@ async fn paths_are_taken_as_they_are_written(guarded: &Guarded) {
     }
 }
 
-/// Check 7. Libraries put the slash there, so the request is written by hand (RFC 9113, 7541).
+/// Check 7. gRPC libraries add the leading slash, so the request is encoded by hand (RFC 9113, RFC
+/// 7541).
 async fn a_call_without_its_slash_finds_nothing(to: SocketAddr) {
     let mut head = Vec::new();
     for (name, value) in [
@@ -157,7 +161,7 @@ async fn a_call_without_its_slash_finds_nothing(to: SocketAddr) {
         }
     };
     within("an answer", READY, told).await;
-    // Literals, whose lengths stand before them: "unimplemented".
+    // Length-prefixed HPACK literals for the status UNIMPLEMENTED.
     let status = b"\x0bgrpc-status\x0212";
     assert!(answer.windows(status.len()).any(|part| part == status), "{answer:?}");
 }

@@ -1,4 +1,4 @@
-//! What the nodes of a cluster share: it lets them in, hides what they say, and can be changed.
+//! The cluster secret: peer authentication, peer encryption and rotation.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::harness::{Cluster, Key, Options, READY, Role, Writers, wait_until, within};
 use crate::tls::Trust;
 
-/// A file with a secret of that name.
+/// Writes a secret derived from `name` to a file, and returns its path.
 pub(crate) fn secret_file(home: &tempfile::TempDir, name: &str) -> String {
     let path = home.path().join(name);
     std::fs::write(&path, format!("the secret that is called {name}")).unwrap();
@@ -33,7 +33,7 @@ async fn a_node_with_another_secret_is_refused() {
         (refused.unwrap() > 0.0).then_some(())
     })
     .await;
-    // Nothing that it remembers may pass for news from the cluster.
+    // The node must not treat its persisted state as current.
     assert!(!cluster.client(outside).is_ready().await);
     let state = cluster.client(outside).state().await.unwrap();
     assert!(state.revision < revision && state.role != Role::Leader, "{state:#?}");
@@ -68,8 +68,10 @@ async fn another_secret_is_told_at_both_ends_once() {
     all.node(2).start();
     all.ready().await;
     let over = format!("over: {} has another cluster secret", names[1]);
-    wait_until("the end of it", READY, async || all.nodes()[0].log().contains(&over).then_some(()))
-        .await;
+    wait_until("the alarm to clear", READY, async || {
+        all.nodes()[0].log().contains(&over).then_some(())
+    })
+    .await;
     let log = all.nodes()[0].log();
     assert_eq!(
         log.matches(&format!(" {} has another cluster secret", names[1])).count(),
@@ -78,8 +80,8 @@ async fn another_secret_is_told_at_both_ends_once() {
     );
 }
 
-/// Whoever listens in a node's place hears neither the secret nor anything else. Check 30, with
-/// `traces::what_is_secret_is_found_nowhere`.
+/// Check 30. A process that listens on a node's address learns neither the secret nor any data. The
+/// secret leak tests cover traffic between real nodes.
 #[tokio::test]
 async fn a_node_says_nothing_to_who_cannot_show_the_secret() {
     let home = tempfile::tempdir().unwrap();
@@ -90,13 +92,13 @@ async fn a_node_says_nothing_to_who_cannot_show_the_secret() {
     for _ in 0..3 {
         let (mut stream, _) = within("a call", READY, listener.accept()).await.unwrap();
         let mut heard = [0; 3];
-        within("its first words", READY, stream.read_exact(&mut heard)).await.unwrap();
+        within("the first bytes", READY, stream.read_exact(&mut heard)).await.unwrap();
         assert_eq!(heard, [0x16, 3, 1], "no TLS");
     }
 }
 
-/// Who speaks to a node in the clear, or with a certificate that clients have, is sent away, and counted.
-/// Check 29; for another secret see `a_node_with_another_secret_is_refused`.
+/// Check 29. Peer connections in plaintext or with a client certificate are closed and counted.
+/// `a_node_with_another_secret_is_refused` covers a wrong secret.
 #[tokio::test]
 async fn who_has_no_secret_is_no_node() {
     let home = tempfile::tempdir().unwrap();
@@ -106,9 +108,9 @@ async fn who_has_no_secret_is_no_node() {
     let mut stream = TcpStream::connect(peer).await.unwrap();
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
-    drop(within("the end", READY, stream.read_to_end(&mut answer)).await);
+    drop(within("the connection to close", READY, stream.read_to_end(&mut answer)).await);
     assert_eq!(answer, b"");
-    // They are counted after their connections have ended.
+    // The counter is updated after the connection closes.
     let more_than = async |before: f64| {
         wait_until("a refused call", READY, async || {
             let refused = all.client(0).metric("quorate_peer_calls_refused_total").await.unwrap();

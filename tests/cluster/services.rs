@@ -1,5 +1,5 @@
-//! Services on three nodes: who registers at one is seen at all, and nobody's list is ever empty by
-//! our fault.
+//! Service discovery on three nodes. An instance registered on one node is visible on all, and a
+//! server failure never empties a subscriber's list.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use crate::instances::{hosts, said};
 use crate::poll::SOON;
 
 const NOTIFY: &str = "NotifySubscriberRequest";
-/// For what must wait for a lost node's clients to be given up.
+/// Long enough for the instances of a failed node to expire.
 const GRACE: Duration = Duration::from_secs(60);
-/// Nobody waits so long for a node that has been stopped.
+/// Longer than clients wait for a paused node.
 const CLIENTS_LEAVE: Duration = Duration::from_secs(6);
 const NONE: [u64; 0] = [];
 
-/// A client of services.
+/// A gRPC naming client.
 struct Services(GrpcClient);
 
 impl Services {
@@ -38,8 +38,8 @@ impl Services {
         assert!(self.0.ask("InstanceRequest", &body).await.unwrap().is_success());
     }
 
-    /// Subscribes; the ports of the list that comes with the answer. The same is pushed a moment
-    /// later: when a client comes back after a lost connection it does not look at the answer.
+    /// Subscribes, and returns the ports in the response. Asserts that the same list is also
+    /// pushed, because a client that reconnects ignores the response.
     async fn subscribe(&mut self, service: &str) -> Vec<u64> {
         let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service,
             "subscribe": true, "clusters": ""});
@@ -56,7 +56,7 @@ impl Services {
         Ok(ports(&self.0.ask("ServiceQueryRequest", &body).await?.body))
     }
 
-    /// Asks until the list has these ports.
+    /// Polls until the service has exactly these ports.
     async fn sees(&mut self, service: &str, want: &[u64]) {
         let started = Instant::now();
         while self.ports(service).await.unwrap() != want {
@@ -65,7 +65,7 @@ impl Services {
         }
     }
 
-    /// Takes pushes until one has these ports; none may be empty before.
+    /// Receives pushes until one has exactly these ports. No earlier push may be empty.
     async fn told(&mut self, want: &[u64]) {
         let told = async {
             loop {
@@ -98,18 +98,25 @@ async fn who_registers_at_one_node_is_seen_at_all_until_its_connection_ends() {
     let mut first = Services::at(&cluster, 0).await;
     let mut second = Services::at(&cluster, 1).await;
     first.register("s", 80).await;
-    assert_eq!(first.ports("s").await.unwrap(), [80], "its own node shows it at once");
+    assert_eq!(
+        first.ports("s").await.unwrap(),
+        [80],
+        "the registering node must list it immediately"
+    );
     for client in &mut subscribers {
         client.told(&[80]).await;
     }
     let path = "/nacos/v1/ns/service/subscribers?serviceName=s";
     let shown = cluster.client(0).get_path(path).await.unwrap();
-    assert!(shown.text().ends_with("\"count\":1}"), "one process by three connections: {shown:?}");
+    assert!(
+        shown.text().ends_with("\"count\":1}"),
+        "three connections of one process count as one subscriber: {shown:?}"
+    );
     second.register("s", 81).await;
     for client in &mut subscribers {
         client.told(&[80, 81]).await;
     }
-    // Another registration of the same connection takes the place of the first.
+    // A second registration on the same connection replaces the first.
     second.register("s", 82).await;
     for client in &mut subscribers {
         client.told(&[80, 82]).await;
@@ -136,7 +143,8 @@ async fn instances_of_a_killed_node_stay_until_their_clients_had_time_to_come_ba
     subscriber.sees("s", &[80, 81]).await;
     subscriber.subscribe("s").await;
     cluster.node(0).kill();
-    // The client comes back elsewhere, and ends there: nothing of its old node may bring it back.
+    // The client reconnects to another node and deregisters. The killed node's record must not
+    // resurrect the instance.
     let mut back = Services::at(&cluster, 2).await;
     back.register("s", 80).await;
     assert_eq!(subscriber.ports("s").await.unwrap(), [80, 81]);
@@ -145,14 +153,18 @@ async fn instances_of_a_killed_node_stay_until_their_clients_had_time_to_come_ba
     cluster.node(0).start();
     cluster.node(0).ready().await;
     let mut again = Services::at(&cluster, 0).await;
-    assert_eq!(again.ports("s").await.unwrap(), [81], "it serves what the others know");
+    assert_eq!(
+        again.ports("s").await.unwrap(),
+        [81],
+        "the restarted node must serve the current list"
+    );
     assert_eq!(subscriber.ports("s").await.unwrap(), [81]);
 }
 
 #[tokio::test]
 async fn a_batch_counts_under_either_name() {
     let cluster = Cluster::start(1).await;
-    // The client for C# has the second one.
+    // The C# SDK sends batches with the second request type.
     for (service, kind) in [("a", "BatchInstanceRequest"), ("b", "SubscribeServiceRequest")] {
         let mut client = Services::at(&cluster, 0).await;
         let instances = json!([{"ip": "10.0.0.1", "port": 80}, {"ip": "10.0.0.1", "port": 81}]);
@@ -166,7 +178,7 @@ async fn a_batch_counts_under_either_name() {
 #[tokio::test]
 async fn a_large_list_does_not_hold_up_the_next() {
     let cluster = Cluster::start(1).await;
-    // It says nothing while it reads, by which the server would be reminded.
+    // The subscriber sends no window updates while it reads, so nothing from it wakes the server.
     let address = cluster.nodes()[0].grpc();
     let mut subscriber = Services(GrpcClient::set_up_wide(address).await.unwrap());
     assert_eq!(subscriber.subscribe("large").await, NONE);
@@ -194,18 +206,18 @@ async fn changes_within_the_merge_window_come_together() {
     for _ in 0..4 {
         clients.push(Services::at(&cluster, 0).await);
     }
-    // Whatever window is open by now is over.
+    // Let any open merge window close.
     tokio::time::sleep(window).await;
     let begun = Instant::now();
     clients[0].register("s", 1).await;
     let first = within("the first change", SOON, subscriber.0.pushed(NOTIFY)).await.unwrap();
-    assert!(begun.elapsed() < window / 2, "the first change goes out at once");
+    assert!(begun.elapsed() < window / 2, "the first change must be pushed immediately");
     assert_eq!(ports(&first.body), [1]);
     for (client, port) in clients[1..].iter_mut().zip(2..) {
         client.register("s", port).await;
     }
     let second = within("the others", 2 * SOON, subscriber.0.pushed(NOTIFY)).await.unwrap();
-    assert!(begun.elapsed() >= window, "the others wait");
+    assert!(begun.elapsed() >= window, "later changes must wait for the merge window");
     assert_eq!(ports(&second.body), [1, 2, 3, 4]);
 }
 
@@ -228,7 +240,7 @@ async fn the_sudden_loss_of_most_instances_is_held_back() {
         (cluster.client(1).metric(metric).await.unwrap() > 3.5).then_some(())
     })
     .await;
-    all(&cluster).await.expect("four of five are too many");
+    all(&cluster).await.expect("losing four of five instances must trigger the protection");
 }
 
 #[tokio::test]
@@ -275,7 +287,7 @@ async fn persistent_instances_are_agreed_upon() {
     assert_eq!(client.ports("p").await.unwrap(), NONE);
 }
 
-/// A client's instance of each of these services, at each node.
+/// Registers one instance of `service` through each node, and returns the clients.
 async fn registered(cluster: &Cluster, service: &str) -> Vec<Services> {
     let mut clients = Vec::new();
     for (node, port) in (0..3).zip(80..) {
@@ -298,8 +310,12 @@ async fn a_node_that_stops_takes_nobody_with_it() {
     cluster.node(0).start();
     cluster.node(0).ready().await;
     let mut there = Services::at(&cluster, 0).await;
-    assert_eq!(there.ports("s").await.unwrap(), [80, 81, 82], "it learns what it had itself");
-    // The client comes back with something new.
+    assert_eq!(
+        there.ports("s").await.unwrap(),
+        [80, 81, 82],
+        "the node must recover its own instances"
+    );
+    // The client reconnects and registers a different instance.
     there.register("s", 90).await;
     subscriber.told(&[80, 81, 82, 90]).await;
     drop(clients);
@@ -328,12 +344,12 @@ async fn who_left_a_stopped_node_has_time_to_come_back() {
     let mut another = Services::at(&cluster, 1).await;
     another.register("s", 81).await;
     subscriber.told(&[80, 81]).await;
-    // It comes back elsewhere, and leaves.
+    // The client reconnects to another node and deregisters.
     let mut client = Services::at(&cluster, 2).await;
     client.register("s", 80).await;
     subscriber.sees("s", &[80, 81]).await;
     client.deregister("s", 80).await;
-    within("the removal, before its time is over", SOON, subscriber.told(&[81])).await;
+    within("the deregistration, before the grace period ends", SOON, subscriber.told(&[81])).await;
 }
 
 #[tokio::test]
@@ -358,7 +374,7 @@ async fn the_last_known_list_is_there_after_all_were_restarted() {
 #[tokio::test]
 async fn persistent_instances_are_checked() {
     let cluster = Cluster::start(3).await;
-    // Once it is free nobody else takes it.
+    // Use a unique address, so that no other test binds it after it is released.
     let address = free_addresses(1)[0];
     let listener = tokio::net::TcpListener::bind(address).await.unwrap();
     let mut client = Services::at(&cluster, 0).await;
@@ -373,7 +389,7 @@ async fn persistent_instances_are_checked() {
             return;
         }
     };
-    within("three good answers", GRACE, healthy(&mut client, true)).await;
+    within("three successful health checks", GRACE, healthy(&mut client, true)).await;
     drop(listener);
     within("a refused connection", GRACE, healthy(&mut client, false)).await;
 }

@@ -1,4 +1,5 @@
-//! Settings: mistakes are told all at once before a socket opens, and the nearer source wins.
+//! Node settings: all errors are reported together before any socket opens, and flags override the
+//! environment and the file.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;
@@ -10,7 +11,7 @@ use crate::harness::{
     Client, Cluster, Key, Options, QUORATE, READY, free_addresses, wait_until, within,
 };
 
-/// Serves with these arguments, which must be refused; gives what was said.
+/// Runs `quorate serve` with invalid arguments, and returns its stderr.
 async fn refused(arguments: &[&str]) -> String {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let data = directory.path().join("data");
@@ -29,7 +30,7 @@ async fn refused(arguments: &[&str]) -> String {
     said
 }
 
-/// All of these words must be in what is said.
+/// Asserts that startup fails with an error that contains every string in `named`.
 async fn check(arguments: &[&str], named: &[&str]) {
     let said = refused(arguments).await;
     for name in named {
@@ -61,13 +62,13 @@ async fn what_cannot_work_is_refused() {
     check(&["--http-listen", "127.0.0.1:65000"], &["grpc"]).await;
     // The peer port would be -500.
     check(&["--http-listen", "127.0.0.1:500"], &["peer"]).await;
-    // Beyond loopback nobody may pose as a member.
+    // A non-loopback peer port requires a cluster secret.
     let open = ["--http-listen", "0.0.0.0:0", "--grpc-listen", "0.0.0.0:0"];
     let peer = ["--peer-listen", "0.0.0.0:17848", "--advertise", "127.0.0.1"];
     check(&[open, peer].concat(), &["cluster-secret-file"]).await;
-    // Nobody could find this one.
+    // A wildcard peer address requires `--advertise`.
     check(&[&open[..], &["--peer-listen", "0.0.0.0:17848"]].concat(), &["advertise"]).await;
-    // Check 9: whoever has read the reference's documents could be any user.
+    // Check 9. With a key from the Nacos documentation, anyone could forge a token for any user.
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     for (text, why) in
@@ -76,7 +77,7 @@ async fn what_cannot_work_is_refused() {
         std::fs::write(&key, text).unwrap();
         check(&["--token-key-file", key.to_str().unwrap()], &["--token-key-file", why]).await;
     }
-    // Not a member of its own cluster.
+    // `peers` does not include this node.
     let ports = ["--http-listen", "127.0.0.1:18848", "--peer-listen", "127.0.0.1:17848"];
     check(&[&ports[..], &["--peers", "127.0.0.1:1,127.0.0.1:2"]].concat(), &["peers"]).await;
 }
@@ -125,7 +126,7 @@ async fn a_flag_wins_over_the_environment_and_that_over_the_file() {
     child.kill().await.unwrap();
 }
 
-/// All that a person knows: where the clients are.
+/// Setting only the HTTP address is enough, and the peer port stays on loopback.
 #[tokio::test]
 async fn a_node_alone_serves_other_machines_and_keeps_its_peer_port() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
@@ -142,7 +143,7 @@ async fn a_node_alone_serves_other_machines_and_keeps_its_peer_port() {
     let ports: serde_json::Value = serde_json::from_slice(&ports.await).unwrap();
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, port(&ports["http"])));
     wait_until("readiness", READY, async || Client::new(http).is_ready().await.then_some(())).await;
-    // Linux writes the address as one number of the machine's order, and its states: 0A listens.
+    // Linux prints the address as one native-endian number. State 0A is LISTEN.
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
     for (name, ip) in [
         ("http", Ipv4Addr::UNSPECIFIED),
@@ -169,12 +170,12 @@ async fn a_mistyped_log_level_is_told_by_a_node_that_serves() {
 
 #[tokio::test]
 async fn a_log_is_switched_on_and_off_while_a_node_runs() {
-    // A level for everything is not meant for the lines of each request.
+    // A global log level does not enable per-request logs.
     let cluster = Cluster::alone(&Options::default().with("--log", "info")).await;
     let (client, node) = (cluster.client(0), &cluster.nodes()[0]);
     let lines =
         || ["config-client-request: ", "config-trace: "].map(|it| node.log().matches(it).count());
-    // Each answer comes after the lines of its request.
+    // A request's log lines are written before its response.
     for (level, want) in [(None, 0), (Some("INFO"), 1), (Some("OFF"), 1)] {
         if let Some(level) = level {
             let path = "/nacos/v1/cs/ops/log?logName=config-client-request&logLevel=";

@@ -1,4 +1,4 @@
-//! Instances as Prometheus finds its targets.
+//! Prometheus HTTP service discovery.
 
 use serde_json::{Value, json};
 

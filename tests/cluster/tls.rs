@@ -1,5 +1,5 @@
-//! Certificates at the ports of clients: beside plain connections, instead of them, and changed while a node
-//! runs.
+//! TLS on the client ports: optional and required modes, client certificates and certificate
+//! reloading.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ fn text(path: &Path) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// What a client trusts and shows.
+/// A TLS client with its trusted CA and optional client certificate.
 #[derive(Clone)]
 pub(crate) struct Trust(TlsConnector);
 
@@ -68,7 +68,7 @@ impl Trust {
     }
 }
 
-/// For gRPC.
+/// A TLS connector for gRPC channels.
 struct To(Trust, SocketAddr);
 
 impl Service<Uri> for To {
@@ -86,7 +86,7 @@ impl Service<Uri> for To {
     }
 }
 
-/// Asks for a path, and gives all that is answered.
+/// Sends a GET request over `stream`, and returns the raw response.
 async fn ask<S: AsyncReadExt + AsyncWriteExt + Unpin>(mut stream: S, path: &str) -> Result<String> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
@@ -97,7 +97,7 @@ async fn ask<S: AsyncReadExt + AsyncWriteExt + Unpin>(mut stream: S, path: &str)
 
 const HEALTH: &str = "/nacos/v1/console/health/liveness";
 
-/// A plain connection from another address than this machine's own.
+/// Opens a plaintext connection from a source address that the node does not treat as local.
 async fn plain_from_elsewhere(to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.6:0".parse().unwrap()).unwrap();
@@ -128,7 +128,7 @@ async fn one_port_takes_plain_connections_and_tls() {
     let mut plain = GrpcClient::set_up(grpc).await.unwrap();
     assert!(secure.publish(&key, "whispered").await.unwrap().is_success());
     assert_eq!(plain.query(&key).await.unwrap().as_deref(), Some("whispered"));
-    // Who does not know the authority is told by its own library.
+    // A client that does not trust the CA fails the handshake.
     assert!(Trust::new("other-ca.pem", None, "http/1.1").connect(http).await.is_err());
 }
 
@@ -145,7 +145,7 @@ async fn an_idle_listener_over_tls_takes_little_memory() {
         client.listen(&[(&Key::new(format!("key-{number}")), "")]).await.unwrap();
         client
     };
-    // The first pays for code that is read from the disk.
+    // Exclude the first connection, which pages in code from disk.
     let mut listeners = vec![listener(0).await];
     let before = node.resident_bytes();
     for number in 1..=LISTENERS {
@@ -166,7 +166,7 @@ async fn where_tls_is_required_plain_connections_are_of_this_machine_alone() {
     let mut stream = plain_from_elsewhere(grpc).await;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
-    drop(within("the end", READY, stream.read_to_end(&mut answer)).await);
+    drop(within("the connection to close", READY, stream.read_to_end(&mut answer)).await);
     assert_eq!(answer, b"");
     assert!(all.client(0).is_ready().await);
 }
@@ -183,7 +183,7 @@ async fn a_certificate_lets_in_and_names_nobody() {
     let shows = Trust::new("ca.pem", Some("client"), "http/1.1");
     let answer = ask(shows.connect(http).await.unwrap(), HEALTH).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    // Its name is that of the administrator.
+    // The certificate's subject is the administrator's name.
     let path = "/nacos/v3/auth/user/list?pageNo=1&pageSize=9";
     let answer = ask(shows.connect(http).await.unwrap(), path).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 403 ") && answer.contains(NOBODY), "{answer}");
@@ -200,7 +200,7 @@ async fn a_certificate_lets_in_and_names_nobody() {
 #[tokio::test]
 async fn a_new_certificate_counts_without_a_restart_and_a_broken_one_does_not() {
     let home = tempfile::tempdir().unwrap();
-    // Both in one file.
+    // The key and the certificate are in one file.
     let file = home.path().join("both.pem");
     let save = |name: &str| {
         let read = |end| std::fs::read_to_string(fixture(&format!("{name}.{end}"))).unwrap();
@@ -222,7 +222,7 @@ async fn a_new_certificate_counts_without_a_restart_and_a_broken_one_does_not() 
     assert!(old.connect(http).await.is_err());
 }
 
-/// Check 28, with more of them than may shake hands at one time.
+/// Check 28. Opens more idle connections than the limit on concurrent handshakes.
 #[tokio::test]
 async fn who_says_nothing_is_sent_away_and_holds_up_nobody() {
     let all = Cluster::alone(&with_certificate()).await;
@@ -230,7 +230,7 @@ async fn who_says_nothing_is_sent_away_and_holds_up_nobody() {
     let mut silent = Vec::new();
     for _ in 0..300 {
         let mut stream = TcpStream::connect(http).await.unwrap();
-        // Half of them begin a handshake.
+        // Half of them start a handshake.
         if silent.len() % 2 == 0 {
             stream.write_all(&[0x16, 3, 1]).await.unwrap();
         }
@@ -240,19 +240,22 @@ async fn who_says_nothing_is_sent_away_and_holds_up_nobody() {
     let answer = ask(trust.connect(http).await.unwrap(), HEALTH).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     for mut stream in silent {
-        let ended = within("its end", Duration::from_secs(30), stream.read(&mut [0; 16])).await;
+        let ended =
+            within("the connection to close", Duration::from_secs(30), stream.read(&mut [0; 16]))
+                .await;
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     }
 }
 
-/// The certificate is of this machine's usual name, and nodes of tests have addresses of their own.
+/// Starts a proxy on 127.0.0.1. The certificate is valid for localhost, but test nodes use other
+/// loopback addresses.
 async fn as_localhost(to: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tasks.spawn(async move {
         while let Ok((mut from, _)) = listener.accept().await {
             let mut stream = TcpStream::connect(to).await.unwrap();
-            // Either end may go first.
+            // Either side may close first.
             drop(tokio::io::copy_bidirectional(&mut from, &mut stream).await);
         }
     });

@@ -1,4 +1,4 @@
-//! What is secret leaves no traces: on the lines between nodes, in logs and answers, in backups and on disk.
+//! Secrets never appear in peer traffic, logs, responses, backups or data files.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,15 +15,15 @@ use crate::rights::{FORBIDDEN, Guarded, PASSWORD, SECRET, config, log_in, operat
 use crate::routes::{routes, with_query};
 use crate::secret::secret_file;
 
-/// Passwords that somebody tries, sets, and has.
+/// Marker strings to search for: a wrong password, a new password and a config's content.
 const WRONG: &str = "Wr0ng!marked";
 const NEW: &str = "N3w!marked";
 const CONTENT: &str = "C0ntent-marked";
 
-/// What went over the lines between nodes, each way of each connection by itself.
+/// Captured peer traffic, with one buffer per direction of each connection.
 type Heard = Arc<Mutex<Vec<Vec<u8>>>>;
 
-/// Stands before a node, and keeps what goes through.
+/// Starts a proxy to `to` that records all traffic.
 async fn overhear(to: SocketAddr, heard: Heard, tasks: &mut JoinSet<()>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -61,7 +61,7 @@ async fn hand_on(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
     }
 }
 
-/// Three nodes that say all they can in their logs, and reach each other through somebody who listens.
+/// Starts three nodes with verbose logging that reach each other through recording proxies.
 async fn start(heard: &Heard, tasks: &mut JoinSet<()>) -> Guarded {
     let log = "debug,config-client-request=info,config-trace=info";
     let home = tempfile::tempdir().unwrap();
@@ -80,12 +80,12 @@ async fn start(heard: &Heard, tasks: &mut JoinSet<()>) -> Guarded {
     Guarded::of(cluster, home).await
 }
 
-/// The first of these that a text has.
+/// Returns the first marker that `text` contains.
 fn found<'a>(text: &str, marks: &[&'a str]) -> Option<&'a str> {
     marks.iter().copied().find(|mark| text.contains(mark))
 }
 
-/// All files below a directory.
+/// Reads all files under `directory` recursively.
 fn files(directory: &Path, into: &mut Vec<(String, String)>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -98,13 +98,13 @@ fn files(directory: &Path, into: &mut Vec<(String, String)>) {
     }
 }
 
-/// Checks 30, 33 and 38; and 45 for reads.
+/// Checks 30, 33 and 38, and 45 for reads.
 #[tokio::test]
 async fn what_is_secret_is_found_nowhere() {
     let (heard, mut tasks) = (Heard::default(), JoinSet::new());
     let mut guarded = start(&heard, &mut tasks).await;
     let token = run(&guarded.cluster, &["token", "add", "dev", "--expires", "1h"]).await;
-    // As nodes of earlier releases sent it.
+    // Earlier releases sent the secret in hexadecimal.
     let in_digits: String = SECRET.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut secrets = vec![SECRET, &in_digits, WRONG, NEW, PASSWORD, token.trim()];
     secrets.extend(["nacos", "dev", "one"].map(|user| guarded.token(user)));
@@ -116,14 +116,14 @@ async fn what_is_secret_is_found_nowhere() {
     }
     let lines = heard.lock().clone();
     let bytes: usize = lines.iter().map(Vec::len).sum();
-    assert!(bytes > 100_000, "only {bytes} bytes: do they talk there?");
+    assert!(bytes > 100_000, "only {bytes} bytes captured: peer traffic bypasses the proxies");
     for line in lines {
-        assert_eq!(found(&String::from_utf8_lossy(&line), &marks), None, "went over a line");
+        assert_eq!(found(&String::from_utf8_lossy(&line), &marks), None, "found in peer traffic");
     }
     let mut is_stored = false;
     for node in guarded.cluster.nodes() {
         let log = node.log();
-        assert!(log.contains(" DEBUG "), "it does not say all");
+        assert!(log.contains(" DEBUG "), "debug logging is not enabled");
         for line in log.lines() {
             assert_eq!(found(line, &marks), None, "{line}");
         }
@@ -135,12 +135,12 @@ async fn what_is_secret_is_found_nowhere() {
             assert_eq!(found(text, marks), None, "in {path}");
         }
     }
-    assert!(is_stored, "the content is nowhere: are files read as they are written?");
+    assert!(is_stored, "the content was not found on disk, so the search cannot detect leaks");
     backups_are_no_keys(&guarded).await;
     a_node_that_starts_refuses_nobody(&mut guarded).await;
 }
 
-/// Sends passwords, tokens and contents wherever they can stand, right and wrong. What was answered.
+/// Sends valid and invalid passwords, tokens and content to every route, and returns the responses.
 async fn use_all(guarded: &Guarded, token: &str) -> Vec<(String, String)> {
     let cluster = &guarded.cluster;
     let mut answers = Vec::new();
@@ -191,7 +191,7 @@ async fn use_all(guarded: &Guarded, token: &str) -> Vec<(String, String)> {
     answers
 }
 
-/// Figures, lists and logs that operators look at.
+/// Returns the metrics, lists and audit records that operators can see.
 async fn told_to_operators(guarded: &Guarded) -> Vec<(String, String)> {
     let mut told = Vec::new();
     for words in [
@@ -211,7 +211,7 @@ async fn told_to_operators(guarded: &Guarded) -> Vec<(String, String)> {
     told
 }
 
-/// Who steals one can make no tokens: what signs them is not in it.
+/// A stolen backup cannot be used to forge tokens, because it does not contain the signing key.
 async fn backups_are_no_keys(guarded: &Guarded) {
     let cluster = &guarded.cluster;
     run(cluster, &["role", "grant", "developer", "cluster/state", "r"]).await;
@@ -234,10 +234,10 @@ async fn backups_are_no_keys(guarded: &Guarded) {
     let header = [("accessToken", guarded.token("nacos"))];
     let answer = client.get_with(&config("dev", "a"), &header).await.unwrap();
     assert!(answer.status == 403 && answer.text().contains("Invalid signature"), "{answer:?}");
-    assert!(log_in(client, "nacos", PASSWORD).await.is_some(), "its users are there");
+    assert!(log_in(client, "nacos", PASSWORD).await.is_some(), "the backup contains the users");
 }
 
-/// 403 would have clients give up what they have.
+/// A 403 response would make clients discard their cached data.
 async fn a_node_that_starts_refuses_nobody(guarded: &mut Guarded) {
     guarded.cluster.kill_all();
     guarded.cluster.node(0).start();
@@ -246,7 +246,7 @@ async fn a_node_that_starts_refuses_nobody(guarded: &mut Guarded) {
         client.get_path("/nacos/v1/console/health/liveness").await.ok()
     })
     .await;
-    // Who is known, and may, reads on.
+    // An authenticated caller with permission can still read.
     for (user, status) in [("", 503), ("one", 503), ("dev", 200)] {
         let token = guarded.token(user);
         let header = [("accessToken", token)];

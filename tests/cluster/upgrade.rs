@@ -1,4 +1,4 @@
-//! What an earlier release left, and a cluster that is half of it.
+//! Upgrades: data directories and backups from earlier releases, and mixed-version clusters.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,12 +13,13 @@ use crate::harness::{
 use crate::rights::{PASSWORD, log_in, run};
 use crate::secret::secret_file;
 
-/// Names the binary of an earlier release (`tests/upgrade/run` builds one).
+/// Environment variable with the path of an earlier release's binary (`tests/upgrade/run` builds
+/// one).
 const OLD_BINARY: &str = "QUORATE_OLD_BIN";
-/// Feature levels, of each of which there are fixtures.
+/// The feature levels that have fixtures.
 const LEVELS: [u32; 7] = [1, 2, 3, 4, 5, 6, 7];
 
-/// The binary of an earlier release, if there is one here.
+/// Returns the path of an earlier release's binary. If none is set, prints SKIP and returns `None`.
 pub(crate) fn old_binary() -> Option<String> {
     let named = std::env::var(OLD_BINARY).ok();
     if named.is_none() {
@@ -31,7 +32,8 @@ fn data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/data")
 }
 
-/// What tests/fixtures/make.sh made and whose name ends so, with the feature level that it had.
+/// Returns the fixtures from `tests/fixtures/make.sh` whose names end with `end`, with their
+/// feature levels.
 fn fixtures(end: &str) -> Vec<(PathBuf, u32)> {
     let all = std::fs::read_dir(data()).unwrap().map(|entry| entry.unwrap().path());
     let mut all: Vec<_> = all
@@ -47,7 +49,7 @@ fn fixtures(end: &str) -> Vec<(PathBuf, u32)> {
     all
 }
 
-/// What a configuration had at the end.
+/// Returns the final content of a fixture config.
 fn expected(number: usize, level: u32) -> Option<String> {
     match number {
         3 => Some("changed".to_owned()),
@@ -63,7 +65,7 @@ async fn json(client: &Client, path: &str) -> Value {
     serde_json::from_slice(&answer.body).unwrap()
 }
 
-/// Each kind of what a cluster of this level could hold is there.
+/// Asserts that every kind of data supported at `level` is present.
 async fn has_all(client: &Client, level: u32) {
     for number in 0..60 {
         let key = Key { data_id: format!("key-{number}"), group: "old".to_owned() };
@@ -81,7 +83,7 @@ async fn has_all(client: &Client, level: u32) {
     }
 }
 
-/// History, gray releases, namespaces, what was changed at once.
+/// Asserts that history, gray releases, namespaces and batch changes are present.
 async fn has_level_3(client: &Client, level: u32) {
     let configs = "/nacos/v1/cs/configs?group=old&dataId=";
     let history = "/nacos/v1/cs/history?search=accurate&group=old&dataId=";
@@ -100,12 +102,12 @@ async fn has_level_3(client: &Client, level: u32) {
     assert_eq!(tagged("key-8").await.as_deref(), (level < 5).then_some("alone"));
     let spaces = json(client, "/nacos/v1/console/namespaces").await;
     let space = spaces["data"].as_array().unwrap().iter().find(|it| it["namespace"] == "space");
-    assert_eq!(space.expect("it was made")["namespaceShowName"], "Space");
+    assert_eq!(space.expect("the namespace exists")["namespaceShowName"], "Space");
     let both = Key { data_id: "both".to_owned(), group: "old".to_owned() };
     assert_eq!(client.read(&both).await.as_deref(), Some("at once"));
 }
 
-/// Cells: a service, a persistent instance, switches.
+/// Asserts that the KV entries are present: a service, a persistent instance and switches.
 async fn has_level_4(client: &Client) {
     let service = json(client, "/nacos/v1/ns/service?groupName=old&serviceName=kept").await;
     assert_eq!(service["metadata"]["k"], "v", "{service}");
@@ -116,7 +118,7 @@ async fn has_level_4(client: &Client) {
     assert_eq!(switches["defaultPushCacheMillis"], 20_000, "{switches}");
 }
 
-/// Users, roles, a token, and how callers are judged.
+/// Asserts that users, roles, a token and the auth mode are present.
 async fn has_level_7(all: &Cluster) {
     assert!(log_in(all.client(0), "old-reader", PASSWORD).await.is_some());
     for (words, part) in [
@@ -137,7 +139,7 @@ async fn data_directories_of_earlier_releases_are_read() {
     assert_eq!(levels, LEVELS.map(|level| [level; 2]).concat(), "{archives:?}");
     for (archive, level) in archives {
         println!("{}", archive.display());
-        // That is for new clusters: here it changes nothing.
+        // `--auth` applies only to new clusters, so it must have no effect here.
         let options = Options::small_log().with("--auth", "enforce");
         let mut all = Cluster::prepare_alone(&options).await;
         let data = all.nodes()[0].data();
@@ -146,7 +148,8 @@ async fn data_directories_of_earlier_releases_are_read() {
         unpack.args(["--strip-components=1", "-xzf"]).arg(&archive).arg("-C").arg(&data);
         assert!(unpack.status().expect("tar runs").success(), "{unpack:?}");
         quorate(&["check", data.to_str().unwrap()]).await.done();
-        // The store as it is, then with what the first start wrote, then from snapshot and log alone.
+        // Start with the original store, then with the writes of the first start, then from only
+        // the snapshot and log.
         for number in 0..3 {
             if number == 2 {
                 std::fs::remove_dir_all(data.join("sled")).unwrap();
@@ -158,12 +161,13 @@ async fn data_directories_of_earlier_releases_are_read() {
                 has_level_7(&all).await;
             }
             if number == 0 && level < 7 {
-                // Check 50: who had no credentials goes on without, until somebody decides.
+                // Check 50. Clients without credentials keep working until an operator changes the
+                // mode.
                 nobody_is_refused(&all).await;
                 assert_eq!(all.client(0).metric("quorate_auth_enabled").await.unwrap(), 0.0);
             }
             if number == 0 && level >= 4 {
-                // What was known of ephemeral instances when the node was killed.
+                // The ephemeral instances that were cached when the node was killed.
                 let path = "/nacos/v1/ns/instance/list?groupName=old&serviceName=lively";
                 let lively = json(all.client(0), path).await;
                 assert_eq!(lively["hosts"][0]["weight"], 7.0, "{lively}");
@@ -178,7 +182,7 @@ async fn data_directories_of_earlier_releases_are_read() {
 async fn backups_of_earlier_releases_are_restored() {
     let backups = fixtures(".backup");
     let levels: Vec<_> = backups.iter().map(|(_, level)| *level).collect();
-    // Release 0.1 had none.
+    // Release 0.1 had no backups.
     assert_eq!(levels, LEVELS[1..], "{backups:?}");
     for (backup, level) in backups {
         println!("{}", backup.display());
@@ -186,7 +190,7 @@ async fn backups_of_earlier_releases_are_restored() {
         let data = all.nodes()[0].data();
         let words = ["restore", "--from", backup.to_str().unwrap(), "--data-dir"];
         let said = quorate(&[&words[..], &[data.to_str().unwrap()]].concat()).await.done();
-        // The hash that the release which made it had of the same state.
+        // The state hash must match the one that the earlier release computed.
         let then = std::fs::read_to_string(backup.with_extension("txt")).unwrap();
         let hash = then.trim().rsplit(' ').next().unwrap();
         assert!(hash.len() == 32 && said.contains(hash), "{said} {then}");
@@ -203,7 +207,7 @@ async fn feature_level(all: &Cluster, at: usize) -> u64 {
     cluster_status(all.client(at)).await["featureLevel"].as_u64().expect("a number")
 }
 
-/// Clients without credentials are served by each node, whatever the releases beside it.
+/// Asserts that every node serves clients without credentials, even in a mixed-version cluster.
 async fn nobody_is_refused(all: &Cluster) {
     for (at, client) in all.clients().into_iter().enumerate() {
         let key = Key::new("open");
@@ -217,12 +221,12 @@ async fn nobody_is_refused(all: &Cluster) {
     }
 }
 
-/// Check 50, under load.
+/// Check 50. The upgrade runs under load.
 #[tokio::test]
 async fn a_cluster_is_upgraded_node_by_node_under_load() {
     let Some(old) = old_binary() else { return };
     let home = tempfile::tempdir().unwrap();
-    // With it nodes of this release talk over TLS, and older ones cannot.
+    // With a cluster secret, nodes of this release use TLS, which older nodes do not support.
     let options = Options::small_log().with("--cluster-secret-file", secret_file(&home, "right"));
     let mut all = Cluster::prepare(3, &options).await;
     for at in 0..3 {
@@ -232,11 +236,11 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     all.ready().await;
     let writers = Writers::start(&all.clients(), 4);
     writers.progress(200, READY).await;
-    // Release 0.1 has none, and does not say so.
+    // Release 0.1 does not report a feature level.
     let status = cluster(all.client(0), &["--json", "status"]).await;
     let old_level = if status.success { feature_level(&all, 0).await } else { 1 };
     println!("from feature level {old_level}");
-    // Whoever leads goes first: a new node follows an old leader, then leads old ones itself.
+    // Upgrade the leader first, so that a new node follows an old leader and later leads old nodes.
     let mut old: Vec<usize> = (0..3).collect();
     while !old.is_empty() {
         let leader = all.leader().await;
@@ -250,10 +254,10 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
         if old_level >= 3 {
             nobody_is_refused(&all).await;
         }
-        // An earlier release does not know all of them.
+        // Earlier feature levels do not support all of these writes.
         if old_level >= 4 {
             write_all_kinds(&all).await;
-            // Old and new nodes have made the same of the same log.
+            // Old and new nodes must derive the same state from the same log.
             cluster(all.client(at), &["check"]).await.done();
         }
         if !old.is_empty() {
@@ -276,8 +280,9 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
     }
 }
 
-/// Writes that the writers do not make: long contents, of which fields are kept, gray releases, several
-/// at once, a service. At each node, so that whoever leads applies those of the others.
+/// Makes the kinds of writes that the background writers do not: long contents that keep their
+/// metadata, gray releases, batches and naming switches. Writes through every node, so that the
+/// leader handles forwarded writes from each release.
 async fn write_all_kinds(all: &Cluster) {
     for (at, client) in all.clients().into_iter().enumerate() {
         let key = format!("group=kinds&dataId=long-{at}");

@@ -1,5 +1,5 @@
-//! What pages and scripts look at, as three users see it: an administrator, one with a namespace, and one with
-//! a single configuration.
+//! The `/quorate/v1` query APIs, as seen by an administrator, a user with one namespace, and a user
+//! with one config.
 
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -8,7 +8,7 @@ use crate::harness::{READY, wait_until};
 use crate::rights::{FORBIDDEN, Guarded, NOBODY};
 
 impl Guarded {
-    /// What a user is answered at a node.
+    /// Sends a GET request as `user` to node `at`, and returns the JSON body.
     async fn look(&self, user: &str, at: usize, path: &str) -> Value {
         let headers = [("accessToken", self.token(user))];
         let whole = format!("/quorate/v1/{path}");
@@ -18,7 +18,7 @@ impl Guarded {
         serde_json::from_str(answer.text()).expect("JSON")
     }
 
-    /// Status and answer of what is sent as JSON.
+    /// Posts JSON as `user`, and returns the status and body.
     async fn send(&self, user: &str, path: &str, body: Value) -> (u16, Value) {
         let path = format!("/quorate/v1/{path}?accessToken={}", self.token(user));
         let answer = self.cluster.client(0).post_json(&path, &body.to_string()).await;
@@ -26,7 +26,7 @@ impl Guarded {
         (answer.status, serde_json::from_str(answer.text()).expect("JSON"))
     }
 
-    /// Publishes; the revision that did it.
+    /// Publishes a config, and returns the revision.
     async fn publish(&self, namespace: &str, data_id: &str, content: &str) -> u64 {
         let group = if namespace == "prod" { "orders" } else { "g" };
         let change = json!({"namespace": namespace, "group": group, "dataId": data_id,
@@ -38,7 +38,7 @@ impl Guarded {
     }
 }
 
-/// One member of each row.
+/// Returns the field `member` of each element of the array `rows`.
 fn each<'a>(answer: &'a Value, rows: &str, member: &str) -> Vec<&'a str> {
     let rows = answer[rows].as_array().unwrap_or_else(|| panic!("no {rows} in {answer}"));
     rows.iter().map(|row| row[member].as_str().unwrap_or("-")).collect()
@@ -72,7 +72,7 @@ async fn search(guarded: &Guarded) {
     assert_eq!(row(2), json!([null, 1, "", "jdbc", ".yaml"]));
     assert_eq!(guarded.look("dev", 1, &path).await["matches"].as_array().unwrap().len(), 2);
     assert_eq!(guarded.look("one", 1, &path).await, json!({"matches": [], "next": null}));
-    // Step by step the same is found.
+    // Paging returns the same matches.
     let (mut found, mut after) = (Vec::new(), String::new());
     loop {
         let step = guarded.look("nacos", 1, &format!("{path}&limit=1{after}")).await;
@@ -105,7 +105,7 @@ async fn list(guarded: &Guarded) {
     let dev = guarded.look("dev", 0, "configs?sort=time&limit=1").await;
     assert_eq!((&dev["total"], each(&dev, "configs", "dataId")), (&json!(2), vec!["b.yaml"]));
     assert_eq!(dev["configs"][0]["mayWrite"], true);
-    let next = dev["next"].as_str().expect("another one");
+    let next = dev["next"].as_str().expect("a next page");
     let dev = guarded.look("dev", 0, &format!("configs?sort=time&limit=1&after={next}")).await;
     assert_eq!(each(&dev, "configs", "dataId"), ["a"]);
     assert_eq!((&dev["total"], &dev["next"]), (&Value::Null, &Value::Null));
@@ -115,14 +115,14 @@ async fn list(guarded: &Guarded) {
 
 async fn news(guarded: &Guarded) {
     let first = guarded.look("dev", 1, "events").await;
-    let mut next = first["next"].as_str().expect("a place").to_owned();
+    let mut next = first["next"].as_str().expect("a cursor").to_owned();
     assert_eq!((each(&first, "configs", "dataId").len(), &first["again"]), (0, &json!([])));
     guarded.publish("prod", "other", "unseen").await;
     guarded.publish("dev", "a", "seen").await;
     let instance = "serviceName=s&groupName=g&namespaceId=dev&ip=127.0.0.1&port=80";
     let path = format!("/nacos/v1/ns/instance?{instance}");
     assert_eq!(guarded.ask("dev", "POST", &path).await.0, 200);
-    // Each node is asked in turn: what one has told counts at the others.
+    // Alternate between nodes: a cursor from one node is valid on the others.
     let (mut configs, mut services) = (Vec::new(), Vec::new());
     let mut at = 0;
     while configs.is_empty() || services.is_empty() {
@@ -130,7 +130,7 @@ async fn news(guarded: &Guarded) {
         let of = |rows, member| each(&told, rows, member).into_iter().map(str::to_owned);
         configs.extend(of("configs", "dataId"));
         services.extend(of("services", "name"));
-        next = told["next"].as_str().expect("a place").to_owned();
+        next = told["next"].as_str().expect("a cursor").to_owned();
         at += 1;
     }
     configs.dedup();
@@ -140,7 +140,11 @@ async fn news(guarded: &Guarded) {
 
 async fn clients(guarded: &Guarded) {
     let path = "configs/clients?namespace=dev&group=g&dataId=a";
-    assert_eq!(guarded.look("dev", 0, path).await["total"], 0, "who waits for news does not count");
+    assert_eq!(
+        guarded.look("dev", 0, path).await["total"],
+        0,
+        "event subscribers are not listeners"
+    );
     let md5 = guarded.look("dev", 0, "configs?dataId=a").await["configs"][0]["md5"].clone();
     let md5 = md5.as_str().expect("an md5");
     let listen = format!(
@@ -148,7 +152,7 @@ async fn clients(guarded: &Guarded) {
         guarded.token("dev")
     );
     let client = guarded.cluster.client(2).clone();
-    // It ends with this.
+    // Dropping the set cancels the poll.
     let mut polls = JoinSet::new();
     polls.spawn(async move {
         let headers = [("Long-Pulling-Timeout", "60000"), ("Client-AppName", "shop")];
@@ -182,7 +186,7 @@ async fn history(guarded: &Guarded) {
     assert_eq!(each(&removed, "records", "dataId"), ["a"]);
     assert_eq!(each(&guarded.look("one", 0, "history").await, "records", "dataId"), ["app.yml"]);
     let first = guarded.look("dev", 0, "history?limit=1").await;
-    let next = first["next"].as_str().expect("another one");
+    let next = first["next"].as_str().expect("a next page");
     let second = guarded.look("dev", 0, &format!("history?limit=1&after={next}")).await;
     assert_eq!(second["records"][0], all["records"][1]);
 }
@@ -218,7 +222,7 @@ async fn services(guarded: &Guarded) {
     let path = "services/instances?namespace=dev&group=g&service=s";
     let first = guarded.look("dev", 0, &format!("{path}&limit=1")).await;
     assert_eq!((&first["total"], &first["instances"][0]["port"]), (&json!(2), &json!(80)));
-    let next = first["next"].as_str().expect("another one");
+    let next = first["next"].as_str().expect("a next page");
     let second = guarded.look("dev", 0, &format!("{path}&limit=1&after={next}")).await;
     assert_eq!((&second["next"], &second["instances"][0]["port"]), (&Value::Null, &json!(81)));
     let change = |ports: &[u16]| {
@@ -227,7 +231,7 @@ async fn services(guarded: &Guarded) {
             "metadata": {"zone": "b"}, "instances": at.collect::<Vec<_>>()})
     };
     let (status, _) = guarded.send("dev", "services/instances", change(&[80, 82])).await;
-    assert_eq!(status, 404, "one of them is not there");
+    assert_eq!(status, 404, "one of the instances does not exist");
     let (status, done) = guarded.send("dev", "services/instances", change(&[80, 81])).await;
     assert_eq!((status, &done["instances"]), (200, &json!(2)), "{done}");
     let all = guarded.look("dev", 0, path).await;

@@ -1,4 +1,4 @@
-//! Elections, watched through the state that each node tells of itself.
+//! Leader election, observed through each node's reported Raft state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use parking_lot::Mutex;
 
 use crate::harness::{Cluster, Key, Options, READY, RaftState, Role, signal, wait_until};
 
-/// More than the longest election time-out and than a leader's lease.
+/// Longer than both the maximum election timeout and the leader lease.
 const TIME_OUTS_PASSED: Duration = Duration::from_millis(700);
 
-/// Whom the nodes called leader, by term.
+/// The leader that the nodes reported for each term.
 #[derive(Debug, Default)]
 struct Seen(Mutex<BTreeMap<u64, String>>);
 
 impl Seen {
-    /// Looks at every running node once. Gives the leader's term when all follow the same one.
+    /// Polls every node once. Returns the term if all nodes follow the same leader.
     async fn look(&self, cluster: &Cluster) -> Option<u64> {
         let mut states = Vec::new();
         for node in cluster.nodes() {
-            // One that has just been started does not listen yet.
+            // A node that has just started may not be listening yet.
             let Ok(state) = node.client().state().await else { continue };
             if state.role == Role::Leader {
                 self.note(state.term, &node.peer(), &state);
@@ -38,7 +38,7 @@ impl Seen {
         assert_eq!(known, leader, "two leaders in term {term}: {told:#?}");
     }
 
-    /// Looks until all nodes follow one leader of a term above this.
+    /// Polls until all nodes follow one leader in a term greater than `above`.
     async fn one_leader(&self, cluster: &Cluster, above: u64) -> u64 {
         wait_until("one leader of all nodes", READY, async || {
             self.look(cluster).await.filter(|term| *term > above)
@@ -56,7 +56,7 @@ fn common_term(states: &[RaftState]) -> Option<u64> {
 
 #[tokio::test]
 async fn four_voters_end_with_one_leader_per_term() {
-    // Time-outs so close together that nodes stand for election before they hear of each other.
+    // Nearly equal election timeouts make nodes campaign before they hear from each other.
     let options = Options::default()
         .with("--heartbeat", "100ms")
         .with("--election-min", "300ms")
@@ -67,8 +67,8 @@ async fn four_voters_end_with_one_leader_per_term() {
     let mut ties = 0;
     for round in 0.. {
         let leader = cluster.leader().await;
-        // All time-outs pass while they stand still, so that the three stand for election at
-        // the same moment. A leader needs three votes of four: each vote for oneself is a tie.
+        // All timeouts expire during the pause, so the three nodes campaign at the same moment. A
+        // leader needs three of four votes, so any second candidate causes a split vote.
         signal("STOP", cluster.nodes());
         tokio::time::sleep(TIME_OUTS_PASSED).await;
         cluster.node(leader).kill();
@@ -91,7 +91,7 @@ async fn four_voters_end_with_one_leader_per_term() {
             break;
         }
         if round == 12 {
-            println!("no tie came up");
+            println!("no split vote occurred");
             break;
         }
     }

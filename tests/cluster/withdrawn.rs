@@ -1,4 +1,4 @@
-//! What was taken from somebody, and given back.
+//! Revoking and restoring roles and credentials.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ use serde_json::json;
 use crate::harness::{Client, Cluster, GrpcClient, Options, READY, wait_until, within};
 use crate::rights::{Guarded, PASSWORD, config, log_in, operate, run};
 
-/// Until a connection has ended.
+/// Waits until the server closes the connection.
 async fn ended(client: &mut GrpcClient) {
     let over = async { while let Ok(Some(_)) = client.next().await {} };
     within("the end of the connection", READY, over).await;
 }
 
-/// Clients register once: who gets its rights back is sent back to do so again.
+/// Clients register only once per connection. When a role is restored, the server closes the
+/// connection so that the client registers again.
 #[tokio::test]
 async fn who_gets_a_role_back_registers_anew() {
     let guarded = Guarded::start(1).await;
@@ -25,11 +26,11 @@ async fn who_gets_a_role_back_registers_anew() {
     assert!(told.is_success(), "{:?}", told.body);
     run(cluster, &["role", "unbind", "developer", "dev"]).await;
     let list = "/nacos/v1/ns/instance/list?serviceName=s&namespaceId=dev";
-    wait_until("an instance that is gone", READY, async || {
+    wait_until("the instance to be deregistered", READY, async || {
         (!guarded.ask("nacos", "GET", list).await.1.contains("127.0.0.1")).then_some(())
     })
     .await;
-    // The rights of others are nothing to it.
+    // A change to another user's permissions does not affect the connection.
     run(cluster, &["role", "grant", "reader", "prod:x:*", "r"]).await;
     assert!(client.ask("HealthCheckRequest", &json!({})).await.unwrap().is_success());
     run(cluster, &["role", "bind", "developer", "dev"]).await;
@@ -62,7 +63,7 @@ async fn what_was_taken_from_anybody_does_not_come_back_with_the_mode() {
     assert_eq!(metrics().await, 403);
 }
 
-/// An old password counts for a while after a change, and so do connections that it opened.
+/// An old password stays valid during the overlap, and so do the connections that it authenticated.
 #[tokio::test]
 async fn a_connection_ends_with_what_opened_it() {
     let guarded = Guarded::start(1).await;
@@ -72,7 +73,11 @@ async fn a_connection_ends_with_what_opened_it() {
     let told = client.ask_as(guarded.token("dev"), "ConfigQueryRequest", &key).await.unwrap();
     assert!(told.is_success(), "{:?}", told.body);
     run(cluster, &["user", "password", "dev", "--generate", "--overlap", "2s"]).await;
-    assert_eq!(guarded.ask("dev", "GET", &config("dev", "a")).await.0, 200, "for two seconds");
+    assert_eq!(
+        guarded.ask("dev", "GET", &config("dev", "a")).await.0,
+        200,
+        "the token is valid during the overlap"
+    );
     ended(&mut client).await;
     assert_eq!(guarded.ask("dev", "GET", &config("dev", "a")).await.0, 403);
 }
@@ -82,7 +87,7 @@ async fn read(client: &Client, agent: &str) {
     client.get_with(&config("prod", "app.yml"), &agent).await.unwrap();
 }
 
-/// They count for a day, whatever happens to a node.
+/// Denials are retained for a day, including across restarts.
 #[tokio::test]
 async fn refusals_outlive_a_restart_and_are_of_their_client() {
     let options = Options::default().with("--auth", "observe");
@@ -104,7 +109,7 @@ async fn refusals_outlive_a_restart_and_are_of_their_client() {
     assert_eq!(counts, [("curl/8", &json!(1)), ("orders/1.0", &json!(2))]);
     let refused = operate(&cluster, &["auth", "enforce"]).await.refused();
     assert!(refused.contains("orders/1.0: r prod:orders, last at "), "{refused}");
-    // Who may read a part of a list will see less of it.
+    // A list from which enforcement would filter rows also counts as a denial.
     run(&cluster, &["role", "grant", "anonymous", "dev:*:*", "r"]).await;
     let published = format!("{}&content=x", config("prod", "app.yml"));
     assert_eq!(cluster.client(0).call("POST", &published).await.unwrap().status, 200);
@@ -112,7 +117,7 @@ async fn refusals_outlive_a_restart_and_are_of_their_client() {
         "/nacos/v3/admin/cs/config/list?pageNo=1&pageSize=9&namespaceId=prod&dataId=&groupName=";
     let agent = [("User-Agent", "lists/1")];
     assert_eq!(cluster.client(0).get_with(list, &agent).await.unwrap().status, 200);
-    wait_until("a row that will be missing", Duration::from_secs(5), async || {
+    wait_until("a denial for the filtered list", Duration::from_secs(5), async || {
         let refusals = run(&cluster, &["auth", "refusals"]).await;
         refusals
             .lines()
@@ -122,7 +127,8 @@ async fn refusals_outlive_a_restart_and_are_of_their_client() {
     .await;
 }
 
-/// As behind a proxy. Each caller asks twice: the second request meets what the connection has kept.
+/// Callers share connections behind a proxy. Each sends two requests, so that the second hits the
+/// connection's auth cache.
 #[tokio::test]
 async fn callers_that_share_a_connection_have_their_own_rights() {
     let guarded = Guarded::start(1).await;

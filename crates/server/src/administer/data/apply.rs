@@ -67,7 +67,7 @@ pub(crate) enum ApplyMode {
 
 /// The changes to make, and their description.
 #[derive(Default)]
-struct Plan {
+struct ApplyPlan {
     changes: Vec<Value>,
     /// The text output.
     text: String,
@@ -77,7 +77,7 @@ struct Plan {
     has_unreachable_node: bool,
 }
 
-impl Plan {
+impl ApplyPlan {
     fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
         self.text.extend([harmless(line).as_str(), "\n"]);
         self.outcomes.entry(outcome).or_default().push(entry.to_string());
@@ -273,8 +273,8 @@ impl ApplyTask {
         )
     }
 
-    async fn plan(&self, desk: &Desk, input: &TransferInput) -> Result<Plan> {
-        let mut plan = Plan::default();
+    async fn plan(&self, desk: &Desk, input: &TransferInput) -> Result<ApplyPlan> {
+        let mut plan = ApplyPlan::default();
         for path in &input.ignored {
             plan.record("ignored", path, &format!("! ignored {path}"));
         }
@@ -313,7 +313,7 @@ impl ApplyTask {
     async fn plan_publish(
         &self,
         desk: &Desk,
-        plan: &mut Plan,
+        plan: &mut ApplyPlan,
         layout: &Layout,
         (name, config): (&Name, &InputConfig),
     ) -> Result<()> {

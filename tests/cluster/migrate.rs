@@ -1,5 +1,5 @@
-//! From one cluster to another while its clients go on: `quorate migrate`. The old one is a node that is asked as
-//! Nacos is, of 3.x, or of 2.x by a server in front of it that has the older routes alone.
+//! `quorate migrate`. A Quorate node stands in for Nacos 3.x, or, behind a proxy that passes only API v1, for
+//! Nacos 2.x.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,7 +14,6 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio_util::task::TaskTracker;
@@ -24,10 +23,10 @@ use crate::harness::{
     without_settings,
 };
 
-/// A persistent instance, as a query.
+/// The query string of a persistent instance.
 const DB: &str = "serviceName=db&groupName=G&ip=127.0.0.1&port=9&ephemeral=false";
 
-/// Two clusters, and somebody who moves.
+/// The two clusters of a migration: `old` plays Nacos, at the URL `from`.
 pub(crate) struct Move {
     pub(crate) old: Cluster,
     pub(crate) new: Cluster,
@@ -36,8 +35,12 @@ pub(crate) struct Move {
 
 impl Move {
     pub(crate) async fn new() -> Self {
+        Self::with_quorate_options(&Options::default()).await
+    }
+
+    async fn with_quorate_options(options: &Options) -> Self {
         let old = Cluster::start(1).await;
-        let mut new = old.beside(&Options::default());
+        let mut new = old.beside(options);
         new.start_all();
         new.ready().await;
         let from = format!("http://{}", old.client(0).address());
@@ -50,6 +53,7 @@ impl Move {
         [("QUORATE_SERVER", server), ("QUORATE_DATA_DIR", data)]
     }
 
+    /// Runs `quorate migrate` with these arguments. `FROM` stands for the `--from` flag.
     pub(crate) async fn types(&self, line: &str) -> Printed {
         let variables = self.variables();
         let variables: Vec<_> = variables.iter().map(|(name, it)| (*name, &**it)).collect();
@@ -57,7 +61,7 @@ impl Move {
         quorate_with(&line.split(' ').collect::<Vec<_>>(), &variables, "").await
     }
 
-    /// The rows of a copy by their kinds: how many were found, here already, copied, different, refused.
+    /// Returns the counts for each kind: found, same, copied, different and refused.
     async fn counts(&self, line: &str) -> Value {
         let done = self.types(&format!("{line} --json")).await.done();
         let report: Value = serde_json::from_str(&done).unwrap();
@@ -76,7 +80,7 @@ pub(crate) async fn call(client: &Client, method: &str, path: &str) -> String {
     answer.text().to_owned()
 }
 
-/// A namespace, configurations with all that can belong to them, and services that a person has made.
+/// Creates a namespace, configs with metadata, history and a beta release, and services.
 async fn fill(old: &Client) {
     call(
         old,
@@ -103,7 +107,7 @@ async fn fill(old: &Client) {
     call(old, "PUT", "/nacos/v1/ns/operator/switches?entry=healthCheckTimes&value=5").await;
 }
 
-/// A server that answers as somebody says, who is told the method and the path.
+/// Starts a server that responds with `answer(method, path)`, and returns its URL.
 pub(crate) async fn answering<F: Future<Output = (u16, Bytes)> + Send + 'static>(
     answer: impl Fn(String, String) -> F + Clone + Send + Sync + 'static,
 ) -> String {
@@ -130,7 +134,7 @@ pub(crate) async fn answering<F: Future<Output = (u16, Bytes)> + Send + 'static>
     url
 }
 
-/// A server that has the routes of 2.x alone.
+/// Starts a proxy that passes only API v1.
 async fn older(of: &Client) -> String {
     let address = of.address();
     answering(move |method, path| async move {
@@ -143,33 +147,33 @@ async fn older(of: &Client) -> String {
     .await
 }
 
-/// Real servers were asked for the same things, and their answers written down: `[status, body]` by request.
+/// Replays responses recorded from real Nacos servers, stored as `[status, body]` by request.
 #[tokio::test]
-async fn all_releases_are_understood() {
+async fn copy_reads_recorded_nacos_versions() {
     let releases = [
         include_str!("recorded/nacos-1.4.8.json"),
         include_str!("recorded/nacos-2.5.1.json"),
         include_str!("recorded/nacos-3.0.3.json"),
     ];
-    let mut person = Move::new().await;
+    let mut migration = Move::new().await;
     for (number, recorded) in (0..).zip(releases) {
         let answers: BTreeMap<String, (u16, String)> = serde_json::from_str(recorded).unwrap();
         let answers = Arc::new(answers);
-        person.from = answering(move |method, path| {
+        migration.from = answering(move |method, path| {
             let answer = answers.get(&format!("{method} {path}")).cloned();
-            let (status, body) = answer.unwrap_or((500, "this was not asked then".to_owned()));
+            let (status, body) = answer.unwrap_or((500, "not recorded".to_owned()));
             ready((status, body.into()))
         })
         .await;
-        // What the first one had is there when the others come.
+        // All versions have the same data, so only the first copy writes it.
         let (same, copied) = if number == 0 { (0, 1) } else { (1, 0) };
         let counts = |count: u64| json!([count, count * same, count * copied, 0, 0]);
         let want = json!({"namespaces": counts(1), "configurations": counts(2), "releases": counts(1),
             "services": counts(2), "switches": [8, 8, 0, 0, 0]});
         let line = "copy FROM --user nacos --password-file /dev/null --history 5";
-        assert_eq!(person.counts(line).await, want, "{number}");
+        assert_eq!(migration.counts(line).await, want, "{number}");
     }
-    let new = person.new.client(0);
+    let new = migration.new.client(0);
     let path = "/nacos/v1/cs/configs?show=all&dataId=app.yaml&group=orders";
     let shown: Value = serde_json::from_str(&call(new, "GET", path).await).unwrap();
     for (key, want) in [
@@ -185,20 +189,20 @@ async fn all_releases_are_understood() {
 }
 
 #[tokio::test]
-async fn all_is_copied_once_and_nothing_is_overwritten() {
-    let mut person = Move::new().await;
-    fill(person.old.client(0)).await;
-    let new = person.new.client(0).clone();
+async fn copy_is_repeatable_and_overwrites_only_with_replace() {
+    let mut migration = Move::new().await;
+    fill(migration.old.client(0)).await;
+    let new = migration.new.client(0).clone();
     let first = json!({"namespaces": [1, 0, 1, 0, 0], "configurations": [2, 0, 2, 0, 0],
         "releases": [1, 0, 1, 0, 0], "services": [2, 0, 2, 0, 0], "switches": [8, 7, 1, 0, 0]});
     let again = json!({"namespaces": [1, 1, 0, 0, 0], "configurations": [2, 2, 0, 0, 0],
         "releases": [1, 1, 0, 0, 0], "services": [2, 2, 0, 0, 0], "switches": [8, 8, 0, 0, 0]});
-    assert_eq!(person.counts("plan FROM").await, first);
+    assert_eq!(migration.counts("plan FROM").await, first);
     let key = Key::new("a.yaml");
     let key = Key { group: "G".to_owned(), ..key };
     assert_eq!(new.read(&key).await, None, "nothing was written");
 
-    assert_eq!(person.counts("copy FROM --history 5").await, first);
+    assert_eq!(migration.counts("copy FROM --history 5").await, first);
     assert_eq!(new.read(&key).await.as_deref(), Some("a: 2\r\n"));
     let shown = call(&new, "GET", "/nacos/v1/cs/configs?show=all&dataId=a.yaml&group=G").await;
     let shown: Value = serde_json::from_str(&shown).unwrap();
@@ -218,50 +222,50 @@ async fn all_is_copied_once_and_nothing_is_overwritten() {
     let instances = "/nacos/v1/ns/instance/list?serviceName=G@@db";
     let instances = call(&new, "GET", instances).await;
     assert!(instances.contains("\"weight\":2.0") && instances.contains("\"clusterName\":\"c\""));
-    assert_eq!(person.counts("copy FROM").await, again);
+    assert_eq!(migration.counts("copy FROM").await, again);
 
-    // One that has the older routes alone has the same.
-    person.from = older(person.old.client(0)).await;
-    assert_eq!(person.counts("copy FROM").await, again);
+    // API v1 yields the same data.
+    migration.from = older(migration.old.client(0)).await;
+    assert_eq!(migration.counts("copy FROM").await, again);
 
     assert!(new.publish(&key, "mine").await.is_acknowledged());
-    let done = person.types("copy FROM").await.done();
+    let done = migration.types("copy FROM").await.done();
     assert!(
         done.contains("DIFFERENT configurations") && done.contains("public/G/a.yaml"),
         "{done}"
     );
     assert_eq!(new.read(&key).await.as_deref(), Some("mine"));
-    person.types("copy FROM --replace").await.done();
+    migration.types("copy FROM --replace").await.done();
     assert_eq!(new.read(&key).await.as_deref(), Some("a: 2\r\n"));
-    let differs = person.types("verify FROM").await;
+    let differs = migration.types("verify FROM").await;
     assert!(!differs.success && differs.out.contains("public/G/web"), "{differs:?}");
 }
 
 #[tokio::test]
-async fn what_is_half_there_is_completed() {
-    let person = Move::new().await;
-    let (old, new) = (person.old.client(0).clone(), person.new.client(0).clone());
-    // Clients write to namespaces that nobody has made, and no list has them.
+async fn copy_completes_partial_data() {
+    let migration = Move::new().await;
+    let (old, new) = (migration.old.client(0).clone(), migration.new.client(0).clone());
+    // Clients can write to a namespace that was never created.
     let ghost = "/nacos/v1/cs/configs?dataId=a&group=DEFAULT_GROUP&tenant=ghost";
     call(&old, "POST", &format!("{ghost}&content=1")).await;
-    let found = person.counts("copy FROM --namespaces ghost").await;
+    let found = migration.counts("copy FROM --namespaces ghost").await;
     assert_eq!(found["configurations"], json!([1, 0, 1, 0, 0]));
     assert_eq!(call(&new, "GET", ghost).await, "1");
-    let mistyped = person.types("copy FROM --namespaces gohst").await;
+    let mistyped = migration.types("copy FROM --namespaces gohst").await;
     assert!(!mistyped.success && mistyped.err.contains("there is no namespace gohst"));
 
-    // A copy that was broken off has made the service alone.
+    // An interrupted copy created the service but not its instance.
     call(&old, "POST", &format!("/nacos/v1/ns/instance?{DB}&weight=2")).await;
     call(&new, "POST", "/nacos/v1/ns/service?serviceName=db&groupName=G").await;
-    let found = person.counts("copy FROM").await;
+    let found = migration.counts("copy FROM").await;
     assert_eq!(found["services"], json!([1, 0, 1, 0, 0]));
-    assert!(person.types("verify FROM").await.success);
+    assert!(migration.types("verify FROM").await.success);
     call(&new, "PUT", &format!("/nacos/v1/ns/instance?{DB}&weight=3")).await;
-    let differs = person.types("verify FROM").await;
+    let differs = migration.types("verify FROM").await;
     assert!(!differs.success && differs.out.contains("public/G/db"), "{differs:?}");
 
-    // A release by tag comes from tables alone.
-    let folder = person.new.nodes()[0].data();
+    // A tag release from a database dump.
+    let folder = migration.new.nodes()[0].data();
     let (configs, grays) = (folder.join("configs.tsv"), folder.join("grays.tsv"));
     let head = "data_id\tgroup_id\ttenant_id\tcontent\ttype\tapp_name\tc_desc";
     std::fs::write(&configs, format!("{head}\na\tDEFAULT_GROUP\t\tall\ttext\t\t\n")).unwrap();
@@ -271,8 +275,8 @@ async fn what_is_half_there_is_completed() {
     );
     std::fs::write(&grays, gray).unwrap();
     let line = format!("copy --tables {} {}", configs.display(), grays.display());
-    assert_eq!(person.counts(&line).await["releases"], json!([1, 0, 1, 0, 0]));
-    assert_eq!(person.counts(&line).await["releases"], json!([1, 1, 0, 0, 0]));
+    assert_eq!(migration.counts(&line).await["releases"], json!([1, 0, 1, 0, 0]));
+    assert_eq!(migration.counts(&line).await["releases"], json!([1, 1, 0, 0, 0]));
     let tagged = "/nacos/v1/cs/configs?dataId=a&group=DEFAULT_GROUP&tag=blue";
     assert_eq!(call(&new, "GET", tagged).await, "some");
     let formal = "/nacos/v1/cs/configs?dataId=a&group=DEFAULT_GROUP";
@@ -280,17 +284,17 @@ async fn what_is_half_there_is_completed() {
 }
 
 #[tokio::test]
-async fn both_clusters_are_equal_until_it_is_finished() {
-    let person = Move::new().await;
-    let (old, new) = (person.old.client(0), person.new.client(0));
+async fn follow_syncs_both_ways_until_finish() {
+    let migration = Move::new().await;
+    let (old, new) = (migration.old.client(0), migration.new.client(0));
     let key = Key::new("a");
     assert!(old.publish(&key, "1").await.is_acknowledged());
     call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.1&port=1&weight=3").await;
     call(new, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.2&port=1").await;
 
-    let mut following = follow(&person);
+    let mut following = follow(&migration);
     let has = async |client: &Client, key: &Key, content: Option<&str>| {
-        wait_until("both have it", READY, async || {
+        wait_until("the synced content", READY, async || {
             (client.read(key).await.as_deref() == content).then_some(())
         })
         .await;
@@ -305,11 +309,11 @@ async fn both_clusters_are_equal_until_it_is_finished() {
     has(old, &other, Some("b")).await;
     assert!(old.remove(&other).await.is_acknowledged());
     has(new, &other, None).await;
-    // Two would undo each other's work: the one that came last goes on.
-    let mut first = std::mem::replace(&mut following, follow(&person));
+    // A second `follow` replaces the first.
+    let mut first = std::mem::replace(&mut following, follow(&migration));
     assert_eq!(first.wait().await.unwrap().code(), Some(1));
-    let itself = person.types(&format!("plan --from http://{}", new.address())).await.refused();
-    assert!(itself.contains("is a node of the cluster to which"), "{itself}");
+    let itself = migration.types(&format!("plan --from http://{}", new.address())).await.refused();
+    assert!(itself.contains("is a node of the target Quorate cluster"), "{itself}");
 
     let list = "/nacos/v1/ns/instance/list?serviceName=web";
     let sees = async |client: &Client, wanted: &[&str]| {
@@ -330,26 +334,25 @@ async fn both_clusters_are_equal_until_it_is_finished() {
 
     call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.3&port=1").await;
     sees(new, &["10.0.0.2", "10.0.0.3"]).await;
-    let refused = person.types("finish FROM").await;
+    let refused = migration.types("finish FROM").await;
     assert!(!refused.success && refused.out.contains("10.0.0.3:1"), "{refused:?}");
     call(old, "DELETE", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.3&port=1").await;
     sees(new, &["10.0.0.2"]).await;
-    person.types("finish FROM").await.done();
+    migration.types("finish FROM").await.done();
     assert!(following.wait().await.unwrap().success());
     sees(old, &[]).await;
     sees(new, &["10.0.0.2"]).await;
 }
 
-/// What no list tells, and what nobody registers again.
 #[tokio::test]
-async fn what_belongs_to_a_content_and_what_stays_are_followed_too() {
+async fn follow_syncs_metadata_betas_and_persistent_instances() {
     const KEY: &str = "/nacos/v1/cs/configs?dataId=a&group=G";
     const DB: &str = "/nacos/v1/ns/instance?serviceName=db&ip=127.0.0.1&port=1&ephemeral=false";
     let (shown, beta) = (format!("{KEY}&show=all"), format!("{KEY}&beta=true"));
     let list = "/nacos/v1/ns/instance/list?serviceName=db";
-    let person = Move::new().await;
-    let (old, new) = (person.old.client(0), person.new.client(0));
-    let says = async |client: &Client, path: &str, has: bool, what: &str| {
+    let migration = Move::new().await;
+    let (old, new) = (migration.old.client(0), migration.new.client(0));
+    let contains = async |client: &Client, path: &str, has: bool, what: &str| {
         wait_until(&format!("{path} with {what}: {has}"), READY, async || {
             (call(client, "GET", path).await.contains(what) == has).then_some(())
         })
@@ -357,103 +360,137 @@ async fn what_belongs_to_a_content_and_what_stays_are_followed_too() {
     };
     call(old, "POST", &format!("{KEY}&content=1&desc=first&config_tags=x")).await;
     call(old, "POST", &format!("{DB}&healthy=false")).await;
-    let following = follow(&person);
-    says(new, &shown, true, "first").await;
-    says(new, list, true, "127.0.0.1").await;
-    assert!(call(new, "GET", DB).await.contains("\"healthy\":false"), "as it is there");
+    let following = follow(&migration);
+    contains(new, &shown, true, "first").await;
+    contains(new, list, true, "127.0.0.1").await;
+    assert!(call(new, "GET", DB).await.contains("\"healthy\":false"), "health is copied");
 
     call(new, "POST", &format!("{KEY}&content=1&desc=second&config_tags=")).await;
-    says(old, &shown, true, "second").await;
-    says(old, &shown, false, "\"configTags\":\"x\"").await;
+    contains(old, &shown, true, "second").await;
+    contains(old, &shown, false, "\"configTags\":\"x\"").await;
     let release = format!("{KEY}&content=2");
     let released = old.post_with(&release, &[("betaIps", "10.0.0.9")]).await.unwrap();
     assert_eq!(released.text(), "true");
-    says(new, &beta, true, "10.0.0.9").await;
+    contains(new, &beta, true, "10.0.0.9").await;
     call(new, "DELETE", &beta).await;
-    says(old, &beta, false, "10.0.0.9").await;
+    contains(old, &beta, false, "10.0.0.9").await;
 
     call(new, "PUT", &format!("{DB}&weight=3")).await;
-    says(old, list, true, "\"weight\":3.0").await;
+    contains(old, list, true, "\"weight\":3.0").await;
     call(old, "DELETE", DB).await;
-    says(new, list, false, "127.0.0.1").await;
+    contains(new, list, false, "127.0.0.1").await;
     end(following).await;
 }
 
-/// What differed before anything followed: the old cluster is right, for a copy is younger than what it is of. Later
-/// what was removed while nobody looked is removed on the other side, too, unless much seems to be lost.
 #[tokio::test]
-async fn what_happened_while_nobody_followed_is_made_up_for() {
-    let person = Move::new().await;
-    let (old, new) = (person.old.client(0), person.new.client(0));
-    let keys: Vec<_> = (0..30).map(|number| Key::new(format!("k{number}"))).collect();
-    for key in &keys {
-        assert!(old.publish(key, "1").await.is_acknowledged());
+async fn migration_works_with_other_context_paths() {
+    for context in ["/", "/registry"] {
+        let options = Options::default().with("--context-path", context);
+        let mut migration = Move::with_quorate_options(&options).await;
+        fill(migration.old.client(0)).await;
+        call(
+            migration.old.client(0),
+            "DELETE",
+            "/nacos/v1/ns/instance?serviceName=G@@web&ip=127.0.0.1&port=2",
+        )
+        .await;
+        let address = migration.old.client(0).address();
+        let proxy = answering(move |method, path| async move {
+            let Some(path) = path.strip_prefix("/old/api") else { return (404, Bytes::new()) };
+            let answer =
+                Client::new(address).call(&method, &format!("/nacos{path}")).await.unwrap();
+            (answer.status, answer.body)
+        });
+        migration.from = format!("{}/old/api", proxy.await);
+        assert_eq!(migration.counts("plan FROM").await["configurations"], json!([2, 0, 2, 0, 0]));
+        assert_eq!(migration.counts("copy FROM").await["services"], json!([2, 0, 2, 0, 0]));
+        migration.types("finish FROM").await.done();
     }
-    let described = "/nacos/v1/cs/configs?dataId=k20&group=G";
-    call(old, "POST", &format!("{described}&content=1&desc=kept")).await;
-    assert!(new.publish(&keys[0], "a copy of what was there before").await.is_acknowledged());
-    let is = async |client: &Client, key: &Key, content: Option<&str>| {
-        let has = async || (client.read(key).await.as_deref() == content).then_some(());
-        wait_until("both are equal", READY, has).await;
-    };
-    let following = follow(&person);
-    let marker = "/nacos/v1/cs/configs?dataId=migration.json&group=QUORATE";
-    let mut known = wait_until("it is written down that both are equal", READY, async || {
-        let known = new.get_path(marker).await.unwrap();
-        let known: Value = serde_json::from_str(known.text()).ok()?;
-        (known["equalAt"] != 0).then_some(known)
-    })
-    .await;
-    end(following).await;
-    for key in [&keys[0], &keys[29]] {
-        assert_eq!(new.read(key).await.as_deref(), Some("1"));
-    }
-    assert_eq!(old.read(&keys[0]).await.as_deref(), Some("1"));
-    assert_eq!(known["detailsSeen"], true);
-
-    // As if it had ended before it had asked what is said of each: what is here is a younger copy then.
-    known["detailsSeen"] = json!(false);
-    call(new, "POST", &format!("{described}&content=1&desc=younger")).await;
-    // As if it had been so for long: clocks may differ by a minute.
-    known["equalAt"] = json!(known["equalAt"].as_u64().unwrap() + 120_000);
-    let path = format!("{marker}&type=json&content={}", known.to_string().replace('"', "%22"));
-    assert_eq!(call(new, "POST", &path).await, "true");
-    assert!(new.remove(&keys[1]).await.is_acknowledged());
-    let following = follow(&person);
-    is(old, &keys[1], None).await;
-    let described = format!("{described}&show=all");
-    wait_until("the old description", READY, async || {
-        call(new, "GET", &described).await.contains("kept").then_some(())
-    })
-    .await;
-    assert!(call(old, "GET", &described).await.contains("kept"));
-    end(following).await;
-
-    for key in &keys[2..15] {
-        assert!(old.remove(key).await.is_acknowledged());
-    }
-    let mut following = follow_with(&person, Stdio::piped());
-    let mut complaints = BufReader::new(following.stderr.take().unwrap()).lines();
-    let complaint = complaints.next_line().await.unwrap().unwrap();
-    assert!(complaint.contains("13 configurations are gone there"), "{complaint}");
-    end(following).await;
-    assert_eq!(new.read(&keys[2]).await.as_deref(), Some("1"), "it may be ill");
 }
 
+#[tokio::test]
+async fn verify_fails_until_hidden_data_is_copied() {
+    let migration = Move::new().await;
+    let (old, new) = (migration.old.client(0), migration.new.client(0));
+    let config = "/nacos/v1/cs/configs?group=G&dataId=cipher-a";
+    let publish_beta = async |client: &Client, query: &str| {
+        let path = format!("{config}&content=beta{query}");
+        assert_eq!(
+            client.post_with(&path, &[("betaIps", "127.0.0.9")]).await.unwrap().text(),
+            "true"
+        );
+    };
+    for client in [old, new] {
+        call(client, "POST", &format!("{config}&content=all&encryptedDataKey=k1")).await;
+    }
+    publish_beta(old, "&encryptedDataKey=k2").await;
+    publish_beta(new, "").await;
+    call(old, "POST", "/nacos/v1/cs/configs?group=G&dataId=b&tenant=ghost&content=1").await;
+    call(old, "POST", "/nacos/v1/cs/configs?group=G&dataId=b&tenant=ghost&content=2&tag=blue")
+        .await;
+    let instance = format!("/nacos/v1/ns/instance?{DB}&namespaceId=services-only");
+    call(old, "POST", &instance).await;
+
+    let verified = migration.types("verify FROM").await;
+    assert_eq!(verified.code, Some(1), "{verified:?}");
+    for missing in [
+        "cipher-a (data key of the beta release)",
+        "ghost/G/b\n",
+        "ghost/G/b (tag blue)",
+        "services-only/G/db",
+    ] {
+        assert!(verified.out.contains(missing), "{missing}: {}", verified.out);
+    }
+    let copied = migration.types("copy FROM --replace").await.done();
+    assert!(!copied.contains("NOT COPIED"), "{copied}");
+    assert!(call(new, "GET", &format!("{config}&beta=true")).await.contains("\"k2\""));
+    migration.types("verify FROM").await.done();
+
+    // Only a dump shows a gray release that has no base config.
+    let dump = migration.new.nodes()[0].data().join("beta.tsv");
+    let rows = "data_id\tgroup_id\ttenant_id\tcontent\tbeta_ips\nalone\tG\t\tx\t127.0.0.9\n";
+    std::fs::write(&dump, rows).unwrap();
+    let verified = migration.types(&format!("verify --tables {}", dump.display())).await;
+    assert!(
+        verified.code == Some(1) && verified.out.contains("public/G/alone (beta)"),
+        "{verified:?}"
+    );
+    migration.types(&format!("copy --tables {}", dump.display())).await.done();
+    migration.types(&format!("verify --tables {}", dump.display())).await.done();
+}
+
+#[tokio::test]
+async fn plan_lists_names_that_quorate_rejects() {
+    let migration = Move::new().await;
+    let dump = migration.new.nodes()[0].data().join("configs.tsv");
+    let rows = "data_id\tgroup_id\ttenant_id\tcontent\tc_desc\na b\tG\t\tx\t\nok\tG\t\tx\t\n";
+    std::fs::write(&dump, rows).unwrap();
+    for step in ["plan", "copy"] {
+        let printed = migration.types(&format!("{step} --tables {}", dump.display())).await;
+        let expected = "REJECTED configurations\n  public/G/a b: ";
+        assert!(!printed.success && printed.out.contains(expected), "{printed:?}");
+    }
+    assert_eq!(
+        call(migration.new.client(0), "GET", "/nacos/v1/cs/configs?group=G&dataId=ok").await,
+        "x"
+    );
+}
+
+/// Stops `follow` with SIGTERM and checks that it exits cleanly.
 pub(crate) async fn end(mut following: Child) {
     let id = following.id().unwrap().to_string();
     assert!(Command::new("kill").arg(id).status().await.unwrap().success());
     assert!(following.wait().await.unwrap().success());
 }
 
-pub(crate) fn follow(person: &Move) -> Child {
-    follow_with(person, Stdio::inherit())
+pub(crate) fn follow(migration: &Move) -> Child {
+    follow_command(migration).stdout(Stdio::null()).spawn().expect("the binary starts")
 }
 
-fn follow_with(person: &Move, complaints: Stdio) -> Child {
+pub(crate) fn follow_command(migration: &Move) -> Command {
     let mut command = Command::new(QUORATE);
     without_settings(command.as_std_mut());
-    command.args(["migrate", "follow", "--every", "100ms", "--from", &person.from]);
-    command.envs(person.variables()).kill_on_drop(true).stdout(Stdio::null()).stderr(complaints);
-    command.spawn().expect("the binary starts")
+    command.args(["migrate", "follow", "--every", "100ms", "--from", &migration.from]);
+    command.envs(migration.variables()).kill_on_drop(true);
+    command
 }

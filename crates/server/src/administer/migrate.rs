@@ -1,80 +1,84 @@
-//! `quorate migrate`: from a Nacos cluster to this one, while its clients go on.
+//! `quorate migrate`: moves data from Nacos to Quorate and keeps both in sync while clients switch over.
+//!
+//! `copy` writes an [`inventory`] of Nacos to Quorate. `follow` runs one [`pass`] after another, in which
+//! [`sync`] applies a three-way [`decision`] to each [`item`]. Both maintain the [`baseline`].
 
+mod baseline;
 mod copy;
-mod details;
+mod database;
+mod decision;
 mod follow;
 mod inventory;
+mod item;
+mod log;
 mod mirror;
-mod persistent;
+mod pass;
 mod progress;
+mod report;
 mod services;
 mod sides;
+mod sync;
 mod verify;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use serde_json::json;
+use anyhow::{Error, Result, bail};
 
-pub(crate) use self::inventory::Choice;
+pub(crate) use self::decision::ConflictPolicy;
+pub(crate) use self::follow::FollowOptions;
+pub(crate) use self::inventory::Selection;
+pub(crate) use self::sync::SyncOptions;
 
-use self::copy::{Copier, CopyReport};
+use self::baseline::{Baseline, state_name};
+use self::copy::Copier;
 use self::inventory::Inventory;
+use self::report::CopyReport;
+use self::sides::Pair;
+use self::verify::Verification;
 use super::access::Password;
 use super::client::{Reach, Remote};
-use super::data::{Desk, Name, PUBLIC};
-use super::import::{self, credentials};
-use super::nacos::{NAMESPACES, Nacos};
-use super::show::{row, table};
+use super::data::Name;
+use super::import::credentials;
+use super::nacos::{ApiError, NAMESPACES, Nacos};
+use super::show::complain;
 use super::{FAILED, Printout, UNKNOWN, finish_with, tables};
-use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::access::rules::RULES_GROUP;
 
-/// Requests that are on their way at one time, to either side.
-const AT_ONCE: usize = 16;
+/// Concurrent requests to one cluster.
+const CONCURRENCY: usize = 16;
 
-/// Where it is moved from.
-#[derive(Debug)]
+/// Where the data comes from.
+#[derive(Debug, Clone)]
 pub(crate) enum MigrationSource {
     Server {
         url: String,
         login: Option<(String, Password)>,
     },
-    /// Files with the tables of its database, or folders of such files.
+    /// Dump files of the Nacos database, or directories of them.
     Tables(Vec<PathBuf>),
 }
 
-/// A part of the way.
+/// A subcommand of `quorate migrate`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum MigrationStep {
     Plan,
     Copy,
-    /// Both sides are looked at each so often. A side that has lost much is believed only if that is said.
-    Follow {
-        every: Duration,
-        trusts_losses: bool,
-    },
+    Follow(FollowOptions),
     Verify,
-    Finish {
-        is_forced: bool,
-    },
+    Finish { is_forced: bool },
 }
 
-/// What to do, and to which cluster.
+/// A parsed `quorate migrate` command.
 #[derive(Debug)]
 pub(crate) struct MigrateTask {
     pub(crate) reach: Reach,
     pub(crate) is_json: bool,
-    pub(crate) origin: MigrationSource,
-    pub(crate) choice: Choice,
-    /// What is here and differs is overwritten.
+    pub(crate) source: MigrationSource,
+    pub(crate) selection: Selection,
+    /// Overwrite items that differ in Quorate.
     pub(crate) replaces: bool,
     pub(crate) step: MigrationStep,
-}
-
-/// The name of the marker.
-fn marker() -> Name {
-    Name::new(PUBLIC, RULES_GROUP, MIGRATION_DATA_ID)
 }
 
 /// Returns whether a config is left out of the migration. Writing this group requires the `a` action in Quorate
@@ -85,7 +89,7 @@ fn is_reserved(name: &Name) -> bool {
 
 /// Returns the report line for a reserved config. The migration's own state needs none.
 fn reserved_note(name: &Name) -> Option<String> {
-    (is_reserved(name) && *name != marker()).then(|| {
+    (is_reserved(name) && *name != state_name()).then(|| {
         format!(
             "{name}: not migrated, because group {RULES_GROUP} is reserved; review it and publish it with \
              quorate config"
@@ -94,112 +98,130 @@ fn reserved_note(name: &Name) -> Option<String> {
 }
 
 impl MigrateTask {
-    /// Does it, prints what came of it, and makes that an exit code: 0 all is well, 1 not, and 2 where both sides
-    /// could not be compared.
+    /// Runs the command and prints its result. The exit code is 0 for success and 1 for a failure or a
+    /// difference. `verify` exits with 2 if it cannot compare the clusters.
     pub(crate) fn run(self) -> ExitCode {
-        let is_comparison = matches!(self.step, MigrationStep::Verify);
-        finish_with(self.perform(), if is_comparison { UNKNOWN } else { FAILED })
+        let failed = if matches!(self.step, MigrationStep::Verify) { UNKNOWN } else { FAILED };
+        finish_with(async { self.perform().await.map_err(|error| format!("{error:#}")) }, failed)
     }
 
-    async fn perform(self) -> Result<Printout, String> {
-        let Self { reach, is_json, origin, choice, replaces, step } = self;
-        let desk = Desk { server: Remote::open(&reach)?, is_json, namespace: None };
-        let here = Nacos::here(desk.server.again());
-        let ca_file = reach.ca_file.as_deref();
-        let (url, nacos) = match origin {
-            MigrationSource::Server { url, login } => {
-                let login = credentials(login)?;
-                let login = login.as_ref().map(|(name, password)| (&**name, &**password));
-                let nacos = Nacos::open(&url, ca_file, login, NAMESPACES).await?;
-                let id = nacos.cluster_id().await;
-                if id.is_some() && id == here.cluster_id().await {
-                    return Err(format!(
-                        "{url} is a node of the cluster to which all is to be moved"
-                    ));
-                }
-                (url, nacos)
-            }
-            MigrationSource::Tables(paths) => {
-                let all = Inventory::of_tables(tables::all(&paths)?, &choice);
-                return match step {
-                    MigrationStep::Plan | MigrationStep::Copy => {
-                        copied(&desk, &here, &all, replaces, matches!(step, MigrationStep::Plan))
-                            .await
-                    }
-                    MigrationStep::Follow { .. }
-                    | MigrationStep::Verify
-                    | MigrationStep::Finish { .. } => {
-                        Err("tables are only planned and copied: name a server with --from"
-                            .to_owned())
-                    }
-                };
-            }
+    async fn perform(&self) -> Result<Printout> {
+        let admin = Remote::open(&self.reach).map_err(Error::msg)?;
+        let (url, login) = match self.source.clone() {
+            MigrationSource::Server { url, login } => (url, login),
+            MigrationSource::Tables(paths) => return self.migrate_tables(&admin, &paths).await,
         };
-        match step {
-            MigrationStep::Plan | MigrationStep::Copy => {
-                let all = Inventory::of_server(&nacos, &choice).await?;
-                copied(&desk, &here, &all, replaces, matches!(step, MigrationStep::Plan)).await
+        let login = credentials(login).map_err(Error::msg)?;
+        let login = login.as_ref().map(|(user, password)| (&**user, &**password));
+        let opened = Nacos::open(&url, self.reach.ca_file.as_deref(), login, NAMESPACES).await;
+        let mut nacos = opened.map_err(Error::msg)?;
+        let mut quorate = Nacos::open_quorate(admin.again()).await?;
+        let id = nacos.cluster_id().await;
+        if id.is_some() && id == quorate.cluster_id().await {
+            bail!("{url} is a node of the target Quorate cluster; set --from to the Nacos cluster");
+        }
+        if matches!(self.step, MigrationStep::Follow(_)) {
+            nacos.set_max_retries(follow::MAX_RETRIES);
+            quorate.set_max_retries(follow::MAX_RETRIES);
+        }
+        let (servers, selection) = (Pair { nacos: &nacos, quorate: &quorate }, &self.selection);
+        match self.step {
+            MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, &admin).await,
+            MigrationStep::Follow(options) => {
+                follow::follow(servers, &url, selection, options).await
             }
-            MigrationStep::Follow { every, trusts_losses } => {
-                follow::follow(&desk, (&url, nacos), here, &choice, (every, trusts_losses)).await
+            MigrationStep::Verify => {
+                let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
+                verify::verify(servers, selection, &baseline, self.is_json).await
             }
-            MigrationStep::Verify => verify::verify(&desk, &nacos, &here, &choice).await,
             MigrationStep::Finish { is_forced } => {
-                verify::finish(&desk, &nacos, &here, &choice, is_forced).await
+                verify::finish(servers, selection, is_forced, self.is_json).await
             }
         }
     }
+
+    async fn copy_server(&self, servers: Pair<&Nacos>, admin: &Remote) -> Result<Printout> {
+        let baseline = readable_baseline(servers.quorate).await?;
+        let saves_baseline = baseline.is_some();
+        if !saves_baseline && !self.is_dry_run() {
+            complain(&format!(
+                "warning: no baseline is recorded, because you lack the `a` action on {}; `follow` will undo \
+                 deletions made before it starts",
+                state_name()
+            ));
+        }
+        let baseline = baseline.unwrap_or_default();
+        let mut source = Inventory::from_server(servers.nacos, &self.selection, &baseline).await?;
+        let keys = source.keys();
+        for (key, entry) in baseline.entries() {
+            let is_unreadable =
+                key.config_name().is_some_and(|name| source.unreadable.contains(name));
+            if entry.agreed.nacos.is_some()
+                && self.selection.includes(key.namespace())
+                && !keys.contains(key)
+                && !is_unreadable
+            {
+                source.warnings.push(format!(
+                    "{key} was deleted in Nacos after it was copied; `follow` deletes it in Quorate"
+                ));
+            }
+        }
+        let mut copier = self.copier(servers.quorate, admin, baseline, saves_baseline);
+        Ok(self.printout(&copier.copy(&source).await?))
+    }
+
+    async fn migrate_tables(&self, admin: &Remote, paths: &[PathBuf]) -> Result<Printout> {
+        let source =
+            Inventory::from_tables(tables::all(paths).map_err(Error::msg)?, &self.selection);
+        let quorate = Nacos::open_quorate(admin.again()).await?;
+        let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
+        // A dump on its own is a one-time import. It is part of a migration only if one has been started.
+        let saves_baseline = baseline.exists();
+        let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
+        match self.step {
+            MigrationStep::Plan | MigrationStep::Copy => {
+                Ok(self.printout(&copier.copy(&source).await?))
+            }
+            MigrationStep::Verify => {
+                copier.admin = None;
+                Ok(Verification::from_plan(copier.copy(&source).await?)
+                    .printout(self.is_json, false))
+            }
+            MigrationStep::Follow(_) | MigrationStep::Finish { .. } => {
+                bail!("this command needs a running Nacos cluster; pass --from instead of --tables")
+            }
+        }
+    }
+
+    const fn is_dry_run(&self) -> bool {
+        !matches!(self.step, MigrationStep::Copy)
+    }
+
+    const fn copier<'a>(
+        &self,
+        quorate: &'a Nacos,
+        admin: &'a Remote,
+        baseline: Baseline,
+        saves_baseline: bool,
+    ) -> Copier<'a> {
+        let (replaces, is_dry_run) = (self.replaces, self.is_dry_run());
+        Copier { quorate, admin: Some(admin), baseline, replaces, is_dry_run, saves_baseline }
+    }
+
+    fn printout(&self, report: &CopyReport) -> Printout {
+        let text = if self.is_json {
+            report.to_json()
+        } else {
+            report.to_text(self.replaces, self.is_dry_run())
+        };
+        Printout { text, healthy: report.is_success() }
+    }
 }
 
-async fn copied(
-    desk: &Desk,
-    here: &Nacos,
-    all: &Inventory,
-    replaces: bool,
-    is_dry_run: bool,
-) -> Result<Printout, String> {
-    let report = Copier { desk, here, replaces, is_dry_run }.copy(all).await?;
-    let healthy = report.kinds.iter().all(|(_, tally)| tally.refused.is_empty());
-    let text = if desk.is_json {
-        let kinds: serde_json::Map<_, _> =
-            report.kinds.iter().map(|(kind, tally)| ((*kind).to_owned(), json!(tally))).collect();
-        let all = json!({"kinds": kinds, "access": report.access, "notes": report.notes});
-        format!("{all:#}\n")
-    } else {
-        shown(&report, replaces, is_dry_run)
-    };
-    Ok(Printout { text, healthy })
-}
-
-/// Lines of a list below its title.
-fn listed(text: &mut String, title: &str, lines: &[String]) {
-    if !lines.is_empty() {
-        text.push_str(&format!("{title}\n"));
-        lines.iter().for_each(|line| text.push_str(&format!("  {line}\n")));
+/// Loads the baseline. Returns `None` if the caller lacks the permission, which only `follow` and `finish` need.
+async fn readable_baseline(quorate: &Nacos) -> Result<Option<Baseline>> {
+    match Baseline::load(quorate).await {
+        Err(error) if error.downcast_ref().and_then(ApiError::status) == Some(403) => Ok(None),
+        baseline => baseline.map(Some),
     }
-}
-
-fn shown(report: &CopyReport, replaces: bool, is_dry_run: bool) -> String {
-    let copied = if is_dry_run { "TO COPY" } else { "COPIED" };
-    let mut lines = vec![row(["", "THERE", "HERE ALREADY", copied, "DIFFERENT", "REFUSED"])];
-    for (kind, it) in &report.kinds {
-        let counts = [it.found, it.same, it.copied, it.different.len(), it.refused.len()];
-        let [found, same, copied, different, refused] = counts.map(|count| count.to_string());
-        lines.push(row([(*kind).to_owned(), found, same, copied, different, refused]));
-    }
-    let mut text = table(&lines);
-    for (kind, tally) in &report.kinds {
-        let title = format!("DIFFERENT {kind}: they stay as they are here without --replace");
-        listed(&mut text, &title, &tally.different);
-        listed(&mut text, &format!("REFUSED {kind}"), &tally.refused);
-    }
-    listed(&mut text, "NOT TAKEN", &report.notes);
-    if let Some(access) = &report.access {
-        text.push_str("\nusers, roles and permissions: ");
-        text.push_str(&import::shown(access, replaces, false));
-    }
-    if is_dry_run {
-        text.push_str("nothing was written\n");
-    }
-    text
 }

@@ -1,8 +1,16 @@
-//! A Nacos server of 1.x to 3.x, or one that speaks as it does, asked by its own API.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! A client for the HTTP API of Nacos 1.x to 3.x. Quorate implements the same API, so a migration uses
+//! this client for both clusters.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
 
 mod configs;
+mod error;
+mod history;
+mod namespaces;
 mod naming;
+mod session;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,21 +19,30 @@ use bytes::Bytes;
 use hyper::Method;
 use serde_json::Value;
 
-pub(super) use self::configs::Release;
-pub(super) use self::naming::{Instance, NacosCluster, NacosService, is_filled};
+pub(super) use self::configs::{GrayRelease, GrayRule};
+pub(super) use self::error::ApiError;
+pub(super) use self::namespaces::Namespace;
+pub(super) use self::naming::{Address, Instance, NacosCluster, NacosService, has_entries};
+pub(super) use self::session::{Login, Transport};
 
+use self::session::{Body, Session, error_message};
 use super::client::{Answer, FORM, OutgoingRequest, Remote};
-use super::status;
-use crate::access::NO_TOKEN;
 use crate::text::pairs::encoded;
 
-/// Rows that are asked for at one time.
-const PAGE_ROWS: usize = 100;
+/// The names of the two clusters in messages.
+pub(super) const NACOS: &str = "Nacos";
+pub(super) const QUORATE: &str = "Quorate";
 
-/// What a row says, by the names of its columns. What is null there is not here.
+const DEFAULT_CONTEXT_PATH: &str = "/nacos";
+/// Page size for users, roles and permissions.
+const PAGE_ROWS: usize = 100;
+/// Stops a listing from a server that ignores the page number.
+const MAX_PAGES: u64 = 10_000;
+
+/// A table row, by column name. Null columns are absent.
 pub(super) type ColumnValues = BTreeMap<String, String>;
 
-/// A list that has pages: its path in v3, and in v1.
+/// The paths of a list in API v3 and in API v1.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Listing(&'static str, &'static str);
 
@@ -35,193 +52,283 @@ pub(super) const PERMISSIONS: Listing = Listing("/v3/auth/permission/list", "/v1
 pub(super) const NAMESPACES: Listing =
     Listing("/v3/admin/core/namespace/list", "/v1/console/namespaces");
 
-/// See the module.
+/// A client for a Nacos or Quorate cluster.
 pub(super) struct Nacos {
-    server: Remote,
-    /// Below which path its routes are.
+    session: Session,
+    /// The context path without a trailing slash.
     context: String,
     is_v3: bool,
-    login: Option<(String, String)>,
 }
 
 impl Nacos {
-    /// A node of this cluster.
-    pub(super) fn here(server: Remote) -> Self {
-        Self { server, context: "/nacos".to_owned(), is_v3: true, login: None }
+    /// Creates a client that uses API v1 and the default context path.
+    pub(super) fn new(
+        server: &'static str,
+        transport: Box<dyn Transport>,
+        login: Option<Login>,
+    ) -> Self {
+        let session = Session::new(server, transport, login);
+        Self { session, context: DEFAULT_CONTEXT_PATH.to_owned(), is_v3: false }
     }
 
-    /// The id of its cluster, if this is Quorate and who asks may know.
-    pub(super) async fn cluster_id(&self) -> Option<String> {
-        let status = status(&self.server).await.ok()?;
-        status["clusterId"].as_str().map(str::to_owned)
+    /// Connects to the target Quorate cluster and detects its context path.
+    pub(super) async fn open_quorate(server: Remote) -> Result<Self, ApiError> {
+        let mut quorate = Self { is_v3: true, ..Self::new(QUORATE, Box::new(server), None) };
+        let path = quorate.first_page(NAMESPACES);
+        let answer = quorate.get(&path, Body::Json).await?;
+        if answer.status == 404 {
+            // Quorate names its context path in the error for a request that uses another one.
+            let message = error_message(&answer.body);
+            let words = message.split_whitespace().map(|word| word.trim_matches(['"', '`', '(']));
+            let mut candidates = words.filter(|word| word.starts_with('/'));
+            loop {
+                let Some(candidate) = candidates.next() else {
+                    return Err(quorate.session.status_error(&path, &answer));
+                };
+                let context = candidate.trim_end_matches([':', ';', ',', '.', ')', '"', '`', '/']);
+                context.clone_into(&mut quorate.context);
+                if quorate.get(&quorate.first_page(NAMESPACES), Body::Json).await?.status != 404 {
+                    break;
+                }
+            }
+        }
+        quorate.session.is_established = true;
+        Ok(quorate)
     }
 
-    /// Finds out which routes a server has by asking for a list, and logs in there. A URL without a path stands for
-    /// `/nacos`, or for none.
+    /// Connects to Nacos, logs in, and detects the API version and the context path. Without
+    /// credentials, it requests `listing` to do so.
     ///
     /// # Errors
-    /// Why not, as a sentence.
+    /// The server is unreachable, rejects the login, or has no Nacos API at this URL.
     pub(super) async fn open(
         url: &str,
         ca_file: Option<&Path>,
         login: Option<(&str, &str)>,
         listing: Listing,
     ) -> Result<Self, String> {
-        let first = url.split(',').next().unwrap_or_default().trim();
-        let authority = first.split_once("://").map_or(first, |(_, rest)| rest);
-        let path = authority.split_once('/').map_or("", |(_, path)| path.trim_matches('/'));
-        let given = format!("/{path}");
-        let contexts = if path.is_empty() { ["/nacos", ""] } else { [&*given, &given] };
-        let mut refused = format!("{url}: there are no routes of Nacos");
-        for (context, is_v3) in
-            contexts.into_iter().flat_map(|context| [(context, true), (context, false)])
-        {
-            let mut server = Remote::new(url, ca_file)?;
+        let (servers, path) = split_path(url);
+        let connect = || {
+            let mut server = Remote::new(&servers, ca_file)?;
             server.flag = "--from";
-            let login = login.map(|(name, password)| (name.to_owned(), password.to_owned()));
-            let nacos = Self { server, context: context.to_owned(), is_v3, login };
-            let answer = match nacos.log_in().await? {
-                Some(answer) => answer,
-                None => nacos.server.get(&nacos.path(listing, 1)).await?,
+            Ok::<Box<dyn Transport>, String>(Box::new(server))
+        };
+        let login = match login {
+            Some((user, password)) => {
+                let (user, password) = (user.to_owned(), password.to_owned());
+                Some(Login { user, password, transport: connect()? })
+            }
+            None => None,
+        };
+        let mut nacos = Self::new(NACOS, connect()?, login);
+        // The path of the URL is either the context path or the mount point of a reverse proxy.
+        let mut contexts = [format!("{path}{DEFAULT_CONTEXT_PATH}"), path.clone()];
+        if !path.is_empty() {
+            contexts.reverse();
+        }
+        let mut first_error = None;
+        for (context, is_v3) in contexts.iter().flat_map(|it| [(it, true), (it, false)]) {
+            (nacos.context, nacos.is_v3) = (context.clone(), is_v3);
+            let probe = if nacos.session.has_login() {
+                nacos.session.log_in(&nacos.login_path()).await
+            } else {
+                nacos.get_json(&nacos.first_page(listing)).await.map(drop)
             };
-            match answer.status {
-                200 => return Ok(nacos),
-                // Of another release, or switched off.
-                404 | 405 | 410 | 501 => {}
-                status => {
-                    refused = format!("{url} answers {status}: {}", said(&answer.body));
+            let Err(error) = probe else {
+                nacos.session.is_established = true;
+                return Ok(nacos);
+            };
+            match (&error, error.status()) {
+                (ApiError::Unreachable { .. }, _) | (_, Some(429 | 502..=504)) => {
+                    return Err(error.to_string());
                 }
+                // The route belongs to another API version, or is disabled.
+                (ApiError::Malformed { .. }, _) | (_, Some(404 | 405 | 410 | 501)) => {}
+                _ => first_error = first_error.or(Some(error)),
             }
         }
-        Err(refused)
+        let not_found = || {
+            format!(
+                "no Nacos API found at {url}; if Nacos has another context path, add it to the URL in --from"
+            )
+        };
+        Err(first_error.map_or_else(not_found, |error| error.to_string()))
     }
 
-    /// Shows the token of a login from now on, if there is somebody who logs in.
-    async fn log_in(&self) -> Result<Option<Answer>, String> {
-        let Some((name, password)) = &self.login else { return Ok(None) };
-        let form = format!("username={}&password={}", encoded(name), encoded(password));
-        let path = self.at("/v3/auth/user/login", "/v1/auth/users/login");
-        let answer = self.server.post_form(&path, form).await?;
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        // Where nobody has to say who it is there may be no tokens.
-        if let Some(token) = body["accessToken"].as_str().filter(|it| *it != NO_TOKEN) {
-            self.server.show(token);
-        }
-        Ok(Some(answer))
+    /// Sets how often a request is retried after status 429 or 503.
+    pub(super) const fn set_max_retries(&mut self, retries: u32) {
+        self.session.max_retries = retries;
     }
 
-    /// Asks, and logs in anew where the token has ended.
-    async fn send(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
-        let answer = self.server.send(message).await?;
-        let is_refused = matches!(answer.status, 401 | 403);
-        if is_refused && matches!(self.log_in().await?, Some(Answer { status: 200, .. })) {
-            return self.server.send(message).await;
-        }
-        Ok(answer)
+    /// Returns the cluster ID if the server is Quorate and the caller may read it.
+    pub(super) async fn cluster_id(&self) -> Option<String> {
+        let answer = self.session.send_once(&get_request("/quorate/v1/cluster")).await.ok()?;
+        let status: Value = serde_json::from_slice(&answer.body).ok()?;
+        status["clusterId"].as_str().map(str::to_owned)
     }
 
-    async fn get(&self, path: &str) -> Result<Answer, String> {
-        let (method, body) = (Method::GET, Bytes::new());
-        self.send(&OutgoingRequest { method, path, form: FORM, body, headers: &[] }).await
-    }
-
-    fn path(&self, Listing(v3, v1): Listing, page: usize) -> String {
-        let path = if self.is_v3 { v3 } else { v1 };
-        format!("{}{path}?search=accurate&pageNo={page}&pageSize={PAGE_ROWS}", self.context)
-    }
-
-    /// All rows of a list.
+    /// Returns all rows of a list.
     ///
     /// # Errors
-    /// Why not, as a sentence.
+    /// A request failed, or the list is incomplete.
     pub(super) async fn rows(&self, listing: Listing) -> Result<Vec<ColumnValues>, String> {
         let Listing(v3, v1) = listing;
-        let path = self.at(&format!("{v3}?"), &format!("{v1}?search=accurate&"));
-        Ok(self.pages(&path, PAGE_ROWS).await?.iter().map(row).collect())
+        let path = self.route(&format!("{v3}?"), &format!("{v1}?search=accurate&"));
+        let rows = self.pages(&path, PAGE_ROWS).await.map_err(|error| error.to_string())?;
+        Ok(rows.iter().map(column_values).collect())
     }
 
-    /// The path of a route that is called otherwise in v1.
-    fn at(&self, v3: &str, v1: &str) -> String {
+    fn is_quorate(&self) -> bool {
+        self.session.server == QUORATE
+    }
+
+    /// Returns the full path of a route in the server's API version.
+    fn route(&self, v3: &str, v1: &str) -> String {
         format!("{}{}", self.context, if self.is_v3 { v3 } else { v1 })
     }
 
-    /// What a route answers, out of its envelope. `Null`: there is no such thing.
-    async fn found(&self, path: &str) -> Result<Value, String> {
-        let answer = self.get(path).await?;
-        match answer.status {
-            200 if answer.body.is_empty() => Ok(Value::Null),
-            200 => Ok(opened(
-                serde_json::from_slice(&answer.body)
-                    .map_err(|error| format!("{} answers no JSON: {error}", plain(path)))?,
-            )),
-            404 => Ok(Value::Null),
-            status => Err(format!("{} answers {status}: {}", plain(path), said(&answer.body))),
-        }
+    fn login_path(&self) -> String {
+        self.route("/v3/auth/user/login", "/v1/auth/users/login")
     }
 
-    /// All rows of a list whose path ends with `?` or `&`.
-    async fn pages(&self, path: &str, most: usize) -> Result<Vec<Value>, String> {
+    fn first_page(&self, Listing(v3, v1): Listing) -> String {
+        format!("{}?search=accurate&pageNo=1&pageSize={PAGE_ROWS}", self.route(v3, v1))
+    }
+
+    async fn send(&self, request: &OutgoingRequest<'_>, body: Body) -> Result<Answer, ApiError> {
+        self.session.send(request, body, &self.login_path()).await
+    }
+
+    async fn get(&self, path: &str, body: Body) -> Result<Answer, ApiError> {
+        if !self.is_quorate() {
+            return self.send(&get_request(path), body).await;
+        }
+        // A stale read from a lagging node would look like a change.
+        let separator = if path.contains('?') { '&' } else { '?' };
+        self.send(&get_request(&format!("{path}{separator}consistency=linearizable")), body).await
+    }
+
+    /// Returns the payload of a response. Every status but 200 is an error.
+    async fn get_json(&self, path: &str) -> Result<Value, ApiError> {
+        self.payload(path, &self.get(path, Body::Json).await?)
+    }
+
+    /// Returns the payload of a response, or null if the server reports that the resource does not exist.
+    async fn find(&self, path: &str) -> Result<Value, ApiError> {
+        let answer = self.get(path, Body::Json).await?;
+        if is_not_found(&answer) { Ok(Value::Null) } else { self.payload(path, &answer) }
+    }
+
+    fn payload(&self, path: &str, answer: &Answer) -> Result<Value, ApiError> {
+        if answer.status != 200 {
+            return Err(self.session.status_error(path, answer));
+        }
+        let json = serde_json::from_slice(&answer.body);
+        json.map(unwrap_envelope)
+            .map_err(|error| self.malformed(path, format!("not JSON ({error})")))
+    }
+
+    fn malformed(&self, path: &str, reason: impl Into<String>) -> ApiError {
+        let path = without_query(path).to_owned();
+        ApiError::Malformed { server: self.session.server, path, reason: reason.into() }
+    }
+
+    /// Returns all rows of a paged list. `path` ends with `?` or `&`.
+    async fn pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, ApiError> {
         let mut rows = Vec::new();
-        for page in 1.. {
-            let mut found = self.found(&format!("{path}pageNo={page}&pageSize={most}")).await?;
-            let Some(key) = ["pageItems", "serviceList", "list", "subscribers"]
-                .into_iter()
-                .find(|key| found[*key].is_array())
-            else {
-                return Err(format!("{} answers something that is no list", plain(path)));
-            };
-            let Value::Array(items) = found[key].take() else { break };
-            let (is_empty, is_part) = (items.is_empty(), items.len() < most);
+        // The total can change between pages. A complete list has at least the smallest total.
+        let mut min_total = None::<u64>;
+        for number in 1..=MAX_PAGES {
+            let mut page =
+                self.get_json(&format!("{path}pageNo={number}&pageSize={page_size}")).await?;
+            let keys = ["pageItems", "serviceList", "list", "subscribers"];
+            let items =
+                keys.iter().find_map(|key| page.get_mut(*key)?.as_array_mut().map(std::mem::take));
+            let items = items.ok_or_else(|| self.malformed(path, "expected a list"))?;
+            let page_rows = items.len();
             rows.extend(items);
-            let is_last = match found["pagesAvailable"].as_u64() {
-                Some(pages) => u64::try_from(page).is_ok_and(|page| page >= pages),
-                None => is_part,
+            let received = u64::try_from(rows.len()).unwrap_or(u64::MAX);
+            let total = page["totalCount"].as_u64().or(page["count"].as_u64());
+            min_total = min_total.into_iter().chain(total).min();
+            let is_last = match page["pagesAvailable"].as_u64() {
+                Some(pages) => number >= pages,
+                None => page_rows < page_size && total.is_none_or(|total| received >= total),
             };
-            if is_empty || is_last {
-                break;
+            if page_rows == 0 || is_last {
+                return match min_total.filter(|total| received < *total) {
+                    Some(total) => Err(self
+                        .malformed(path, format!("incomplete list, {received} of {total} rows"))),
+                    None => Ok(rows),
+                };
             }
         }
-        Ok(rows)
+        Err(self.malformed(path, format!("the list has more than {MAX_PAGES} pages")))
     }
 
-    /// Changes something. `Null` where it is not there.
-    async fn change(&self, message: OutgoingRequest<'_>) -> Result<(), String> {
-        let path = plain(message.path).to_owned();
-        let answer = self.send(&message).await?;
-        let body = String::from_utf8_lossy(&answer.body);
-        let done = opened(serde_json::from_str(&body).unwrap_or(Value::Null));
-        if answer.status == 200 && done != false && !body.trim().eq_ignore_ascii_case("false") {
-            return Ok(());
-        }
-        Err(format!("{path} answers {}: {}", answer.status, said(&answer.body)))
-    }
-
+    /// Sends a write. Nacos reports some failures as `false` with status 200.
     async fn send_form(
         &self,
         method: Method,
         path: &str,
         form: &[(&str, &str)],
         headers: &[(&'static str, &str)],
-    ) -> Result<(), String> {
-        let pairs: Vec<_> =
-            form.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
-        let body = pairs.join("&").into();
-        self.change(OutgoingRequest { method, path, form: FORM, body, headers }).await
+    ) -> Result<(), ApiError> {
+        let request =
+            OutgoingRequest { method, path, form: FORM, body: form_body(form).into(), headers };
+        let answer = self.send(&request, Body::Json).await?;
+        let result = unwrap_envelope(serde_json::from_slice(&answer.body).unwrap_or_default());
+        if answer.status != 200 || result == false {
+            return Err(self.session.status_error(path, &answer));
+        }
+        if answer.body.trim_ascii_start().starts_with(b"<") {
+            return Err(self.malformed(path, "an HTML page instead of a result"));
+        }
+        Ok(())
     }
 }
 
-/// What is in the envelope of an answer, if it has one.
-fn opened(mut answer: Value) -> Value {
-    let has_envelope = answer.get("code").is_some() && answer.get("data").is_some();
-    if has_envelope { answer["data"].take() } else { answer }
+fn get_request(path: &str) -> OutgoingRequest<'_> {
+    OutgoingRequest { method: Method::GET, path, form: FORM, body: Bytes::new(), headers: &[] }
 }
 
-/// A path without its parameters.
-fn plain(path: &str) -> &str {
+fn form_body(form: &[(&str, &str)]) -> String {
+    let pairs = form.iter().map(|(name, value)| format!("{name}={}", encoded(value)));
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+/// Splits a comma-separated list of URLs into the URLs without paths and the path of the first.
+fn split_path(urls: &str) -> (String, String) {
+    let split = |url: &str| {
+        let start = url.find("://").map_or(0, |at| at + "://".len());
+        let slash = url.get(start..).and_then(|rest| rest.find('/'));
+        let (server, path) = url.split_at(slash.map_or(url.len(), |at| start + at));
+        (server.to_owned(), path.trim_end_matches('/').to_owned())
+    };
+    let (servers, paths): (Vec<_>, Vec<_>) = urls.split(',').map(str::trim).map(split).unzip();
+    (servers.join(","), paths.into_iter().next().unwrap_or_default())
+}
+
+/// Returns true if a response says that the resource does not exist. A 404 for the route itself, from
+/// a proxy or from a server that is starting, does not: it must never be taken for a deletion.
+fn is_not_found(answer: &Answer) -> bool {
+    let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let message = page["message"].as_str().unwrap_or_default();
+    let is_unknown_route = answer.body.trim_ascii_start().starts_with(b"<")
+        || answer.body.starts_with(b"404 page")
+        || (page["path"].is_string() && (message.is_empty() || message.starts_with("No ")));
+    answer.status == 404 && !is_unknown_route
+}
+
+/// Returns `data` from a `{code, message, data}` envelope, or the response if it has no envelope.
+fn unwrap_envelope(mut response: Value) -> Value {
+    if response["code"].is_number() { response["data"].take() } else { response }
+}
+
+fn without_query(path: &str) -> &str {
     path.split('?').next().unwrap_or_default()
 }
 
-fn row(item: &Value) -> ColumnValues {
+fn column_values(item: &Value) -> ColumnValues {
     let text = |value: &Value| match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
@@ -233,9 +340,31 @@ fn row(item: &Value) -> ColumnValues {
     columns.filter_map(|(name, value)| Some((name.clone(), text(value)?))).collect()
 }
 
-/// What a server says about a failure: the message of its page, or its beginning.
-fn said(body: &[u8]) -> String {
-    let page: Value = serde_json::from_slice(body).unwrap_or_default();
-    let text = ["data", "message"].iter().find_map(|key| page[*key].as_str()).map(str::to_owned);
-    text.unwrap_or_else(|| String::from_utf8_lossy(body).chars().take(200).collect())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_split_into_servers_and_path() {
+        for (urls, servers, path) in [
+            ("http://a:1", "http://a:1", ""),
+            ("http://a:1/", "http://a:1", ""),
+            ("a:1/x/y/, https://b/x/y", "a:1,https://b", "/x/y"),
+        ] {
+            assert_eq!(split_path(urls), (servers.to_owned(), path.to_owned()));
+        }
+    }
+
+    #[test]
+    fn unknown_route_is_not_a_missing_resource() {
+        for (body, expected) in [
+            ("config data not exist", true),
+            (r#"{"code":20004,"message":"resource not found"}"#, true),
+            (r#"{"status":404,"message":"No message available","path":"/nacos/v1"}"#, false),
+            ("<html>404 Not Found</html>", false),
+        ] {
+            let answer = Answer { status: 404, revision: None, body: body.into() };
+            assert_eq!(is_not_found(&answer), expected, "{body}");
+        }
+    }
 }

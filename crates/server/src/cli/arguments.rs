@@ -1,4 +1,4 @@
-//! Arguments that several commands have.
+//! Arguments that several commands share.
 
 use clap::{Arg, ArgAction, ArgMatches};
 
@@ -17,22 +17,27 @@ pub(super) fn switch(key: &'static str, flag: &'static str, help: &'static str) 
     Arg::new(key).long(flag).action(ArgAction::SetTrue).help(help)
 }
 
-/// A server of a Nacos cluster, and who logs in there.
+/// Returns the flags that name a Nacos cluster and its credentials.
 pub(super) fn other_cluster() -> [Arg; 3] {
     [
         option(
             "from",
             "from",
             "URL",
-            "A server of that cluster, such as http://old:8848; several with commas stand for each other",
+            "Nacos server URL, such as http://nacos:8848, with its context path if that is not /nacos; separate several servers with commas",
         ),
-        option("user", "user", "NAME", "Who administers it").requires("from"),
-        option("password_file", "password-file", "FILE", "Its password; without it you are asked")
-            .requires("user"),
+        option("user", "user", "NAME", "Nacos administrator to log in as").requires("from"),
+        option(
+            "password_file",
+            "password-file",
+            "FILE",
+            "File with the Nacos user's password [default: prompt for it]",
+        )
+        .requires("user"),
     ]
 }
 
-/// Who logs in there, if anybody does.
+/// Returns the Nacos user and the source of its password, if `--user` was given.
 pub(super) fn login(flags: &ArgMatches) -> Option<(String, Password)> {
     let text = |key: &str| flags.get_one::<String>(key).cloned();
     let file = text("password_file").map(|file| Password::OfFile(file.into()));

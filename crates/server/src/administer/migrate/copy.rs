@@ -1,404 +1,235 @@
-//! Writes what an inventory has and this cluster has not.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! Copies an inventory to Quorate and records the baseline of the items on which both clusters then agree.
 
-use std::collections::BTreeMap;
+mod configs;
+mod switches;
 
+use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use quorate_core::content::Md5;
-use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::AT_ONCE;
-use super::inventory::{Inventory, SourceConfig};
+use super::CONCURRENCY;
+use super::baseline::Baseline;
+use super::inventory::Inventory;
+use super::item::{Fingerprint, HIDDEN_DATA_KEY, Key};
 use super::progress::Progress;
+use super::report::{CopyReport, Tally};
 use super::services::{ServiceComparison, compare, copy_service};
-use crate::administer::data::{
-    About, Desk, Live, Name, NamespaceTask, check_content, has, is_same, parts, publish,
-};
-use crate::administer::good;
-use crate::administer::import::AccessReport;
-use crate::administer::nacos::{Nacos, Release};
-use crate::administer::show::text;
-use crate::operations::naming::switches::Switches;
-use crate::text::pairs::encoded;
+use super::sides::Pair;
+use crate::administer::client::Remote;
+use crate::administer::nacos::{ApiError, GrayRule, Nacos, NacosService, Namespace};
 
-/// Configurations with earlier contents that are written together.
-const WITH_VERSIONS: usize = 200;
-
-/// The switches of naming that work here: what they are called where they are shown, and where they are set.
-const SWITCHES: [(&str, &str); 8] = [
-    ("clientBeatInterval", "clientBeatInterval"),
-    ("defaultPushCacheMillis", "pushCacheMillis"),
-    ("healthCheckEnabled", "check"),
-    ("pushEnabled", "pushEnabled"),
-    ("checkTimes", "healthCheckTimes"),
-    ("lightBeatEnabled", "lightBeatEnabled"),
-    ("defaultInstanceEphemeral", "defaultInstanceEphemeral"),
-    ("tcpHealthParams", "tcpHealthParams"),
-];
-
-/// What came of all things of one kind.
-#[derive(Debug, Default, Serialize)]
-pub(super) struct Tally {
-    pub(super) found: usize,
-    pub(super) same: usize,
-    pub(super) copied: usize,
-    /// These are here and differ.
-    pub(super) different: Vec<String>,
-    /// These were refused, and why.
-    pub(super) refused: Vec<String>,
-}
-
-/// What came of all of it.
-#[derive(Debug, Default, Serialize)]
-pub(super) struct CopyReport {
-    pub(super) kinds: Vec<(&'static str, Tally)>,
-    pub(super) access: Option<AccessReport>,
-    pub(super) notes: Vec<String>,
-}
-
-/// Where it is written, and what may be done there.
+/// Copies to Quorate, or reports what a copy would do.
 pub(super) struct Copier<'a> {
-    pub(super) desk: &'a Desk,
-    pub(super) here: &'a Nacos,
-    /// What is here and differs is overwritten.
+    pub(super) quorate: &'a Nacos,
+    /// The client for importing users, or `None` to skip them.
+    pub(super) admin: Option<&'a Remote>,
+    pub(super) baseline: Baseline,
+    /// Overwrite items that differ in Quorate.
     pub(super) replaces: bool,
     pub(super) is_dry_run: bool,
+    /// Save the baseline after each kind of item.
+    pub(super) saves_baseline: bool,
+}
+
+fn deleted_in_quorate(name: impl std::fmt::Display) -> String {
+    format!("{name} (deleted in Quorate after it was copied)")
 }
 
 impl Copier<'_> {
-    pub(super) async fn copy(&self, from: &Inventory) -> Result<CopyReport, String> {
-        let kinds = vec![
-            ("namespaces", self.namespaces(from).await?),
-            ("configurations", self.configs(from).await?),
-            ("releases", self.releases(from).await?),
-            ("services", self.services(from).await?),
-            ("switches", self.switches(&from.switches).await?),
-        ];
-        let access = match &from.access {
-            None => None,
-            Some(tables) => {
-                let server = &self.desk.server;
-                Some(tables.take_over(server, self.replaces, self.is_dry_run).await?)
-            }
-        };
-        Ok(CopyReport { kinds, access, notes: from.notes.clone() })
+    pub(super) async fn copy(&mut self, source: &Inventory) -> Result<CopyReport> {
+        let (notes, warnings) = (source.notes.clone(), source.warnings.clone());
+        let mut report = CopyReport { notes, warnings, ..CopyReport::default() };
+        for id in &source.unlisted_namespaces {
+            self.baseline.add_unlisted_namespace(id);
+            let warning =
+                format!("namespace {id} was never created in Nacos; its data is included");
+            report.warnings.push(warning);
+        }
+        report.kinds.push(("namespaces", self.namespaces(source).await?));
+        report.kinds.push(("configurations", self.configs(source).await?));
+        self.save().await?;
+        report.kinds.push(("releases", self.releases(source, &mut report.notes).await?));
+        report.kinds.push(("services", self.services(source).await?));
+        self.save().await?;
+        report.kinds.push(("switches", self.switches(&source.switches).await?));
+        if let Some((tables, admin)) = source.access.as_ref().zip(self.admin) {
+            let imported = tables.take_over(admin, self.replaces, self.is_dry_run).await;
+            report.access = Some(imported.map_err(anyhow::Error::msg)?);
+        }
+        Ok(report)
     }
 
-    async fn namespaces(&self, from: &Inventory) -> Result<Tally, String> {
-        let there = self.here.namespaces().await?;
-        let there: BTreeMap<_, _> = there.into_iter().map(|[id, title, _]| (id, title)).collect();
-        let mut tally = Tally { found: from.namespaces.len(), ..Tally::default() };
-        for (id, [title, purpose]) in &from.namespaces {
-            match there.get(id) {
-                Some(here) if here == title || title.is_empty() => tally.same += 1,
-                Some(_) if !self.replaces => tally.different.push(id.clone()),
-                known => {
-                    let (own, name) =
-                        (id.clone(), if title.is_empty() { id } else { title }.clone());
-                    let task = match known {
-                        Some(_) => NamespaceTask::Rename { id: own, name },
-                        None => {
-                            let description = purpose.clone();
-                            NamespaceTask::Add { id: own, name: Some(name), description }
-                        }
-                    };
-                    if !self.is_dry_run
-                        && let Err(why) = task.perform(self.desk).await
-                    {
-                        tally.refused.push(format!("{id}: {why}"));
-                        continue;
-                    }
-                    tally.copied += 1;
-                }
-            }
-        }
-        Ok(tally)
-    }
-
-    async fn configs(&self, from: &Inventory) -> Result<Tally, String> {
-        let mut there = BTreeMap::new();
-        for namespace in from.ids() {
-            let path = format!("/quorate/v1/configs?namespace={}&", encoded(&namespace));
-            for row in self.desk.rows(&path, "configs", usize::MAX).await?.0 {
-                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
-                there.insert(Name::new(&namespace, &group, &data_id), row);
-            }
-        }
-        let mut tally = Tally { found: from.configs.len(), ..Tally::default() };
-        let (mut new, mut changes) = (Vec::new(), Vec::new());
-        for (name, source) in &from.configs {
-            let SourceConfig { content, about, versions, .. } = source;
-            if let Err(why) = name.check().and_then(|()| check_content(name, content)) {
-                tally.refused.push(why);
-                continue;
-            }
-            let Some(row) = there.get(name) else {
-                new.push((name, source));
-                continue;
-            };
-            if has(row, content, about) {
-                tally.same += 1;
-                continue;
-            }
-            let live = self.desk.live(name).await?;
-            if is_same(content, about, &live) {
-                tally.same += 1;
-            } else if self.replaces || self.is_begun(name, versions, &live).await? {
-                changes.push(publish(name, content, about, &live));
-            } else {
-                tally.different.push(name.to_string());
-            }
-        }
-        let unfit = tally.refused.len();
-        tally.copied = new.len() + changes.len();
-        if !self.is_dry_run {
-            let progress = Progress::new("copy configurations", tally.copied);
-            let (plain, with_versions): (Vec<_>, Vec<_>) =
-                new.into_iter().partition(|(_, source)| source.versions.is_empty());
-            changes.extend(plain.iter().filter_map(|(name, source)| step_of(name, source, 0)));
-            self.make(changes, &mut tally.refused, &progress).await?;
-            for some in with_versions.chunks(WITH_VERSIONS) {
-                let mut refused: Vec<String> = Vec::new();
-                for number in 0.. {
-                    // Once one was refused, those after it would have nothing to stand upon.
-                    let is_whole = |name: &Name| !refused.iter().any(|it| is_of(it, name));
-                    let steps = some.iter().filter(|(name, _)| is_whole(name));
-                    let steps = steps.filter_map(|(name, it)| step_of(name, it, number));
-                    let steps: Vec<_> = steps.collect();
-                    if steps.is_empty() {
-                        break;
-                    }
-                    self.make(steps, &mut refused, &progress).await?;
-                }
-                // What is live there is worth more than what was before.
-                let mut last = Vec::new();
-                for (name, source) in some {
-                    if refused.iter().any(|it| is_of(it, name)) {
-                        let live = self.desk.live(name).await?;
-                        last.push(publish(name, &source.content, &source.about, &live));
-                    }
-                }
-                self.make(last, &mut tally.refused, &progress).await?;
-            }
-            tally.copied = tally.copied.saturating_sub(tally.refused.len() - unfit);
-        }
-        Ok(tally)
-    }
-
-    /// Whether a copy was broken off: all that was ever written here are the earlier contents up to this one.
-    async fn is_begun(
-        &self,
-        name: &Name,
-        versions: &[String],
-        live: &Live,
-    ) -> Result<bool, String> {
-        match versions.iter().position(|it| live.content() == Some(it)) {
-            Some(at) => Ok(usize::try_from(self.here.records(name).await?) == Ok(at + 1)),
-            None => Ok(false),
-        }
-    }
-
-    /// Makes changes, as many at a time as can be. Those that are refused are told, and the others made.
-    async fn make(
-        &self,
-        changes: Vec<Value>,
-        refused: &mut Vec<String>,
-        progress: &Progress,
-    ) -> Result<(), String> {
-        for part in parts(&changes, false) {
-            let mut part = part.to_vec();
-            while !part.is_empty() {
-                let answer =
-                    self.desk.server.post("/quorate/v1/changes", &json!({"changes": part})).await?;
-                if answer.status == 200 {
-                    progress.steps(part.len());
-                    break;
-                }
-                let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-                let at = said["change"].as_u64().and_then(|it| usize::try_from(it).ok());
-                match at.and_then(|at| at.checked_sub(1)).filter(|at| *at < part.len()) {
-                    Some(at) => {
-                        let change = part.remove(at);
-                        let it = &change["publish"];
-                        let [namespace, group, data_id] =
-                            ["namespace", "group", "dataId"].map(|key| text(&it[key]));
-                        let why = text(&said["error"]);
-                        refused.push(format!("{namespace}/{group}/{data_id}: {why}"));
-                    }
-                    None => return good(&answer).map(drop),
-                }
-            }
+    async fn save(&mut self) -> Result<()> {
+        if self.saves_baseline && !self.is_dry_run {
+            self.baseline.save(self.quorate).await?;
         }
         Ok(())
     }
 
-    async fn releases(&self, from: &Inventory) -> Result<Tally, String> {
-        let mut tally = Tally::default();
-        let all = from.configs.iter().flat_map(|(name, source)| {
-            source.releases.iter().map(move |(release, content)| (name, release, content))
-        });
-        for (name, release, content) in all {
-            tally.found += 1;
-            let (is_there, is_same) = match release {
-                Release::Beta(_) => match self.here.beta(name).await? {
-                    Some((known, there)) => (true, known == *release && there == *content),
-                    None => (false, false),
-                },
-                Release::Tag(tag) => {
-                    let there = self.here.tagged(name, tag).await?;
-                    (there.is_some(), there.as_deref() == Some(&**content))
-                }
-            };
-            if is_same {
-                tally.same += 1;
-            } else if is_there && !self.replaces {
-                tally.different.push(shown(name, release));
-            } else {
-                tally.copied += 1;
-                if !self.is_dry_run
-                    && let Err(why) = self.here.release(name, release, content).await
-                {
-                    tally.copied -= 1;
-                    tally.refused.push(format!("{}: {why}", shown(name, release)));
-                }
-            }
-        }
-        Ok(tally)
+    /// Returns true if an item that Quorate lacks was copied before. Copying it again would undo a deletion.
+    fn keeps_deleted(&self, key: &Key) -> bool {
+        !self.replaces && self.baseline.get(key).agreed.quorate.is_some()
     }
 
-    async fn services(&self, from: &Inventory) -> Result<Tally, String> {
-        // The others come with their instances.
-        let made: Vec<_> = from.services.iter().filter(|it| it.is_made()).collect();
-        let mut tally = Tally { found: made.len(), ..Tally::default() };
-        let progress = &Progress::new("copy services", made.len());
-        let work = made.into_iter().map(|service| async move {
-            let there = self.here.service(&service.name).await?;
-            progress.step();
-            let compared = compare(service, there.as_ref());
-            let is_kept = compared == ServiceComparison::Different && !self.replaces;
-            if compared == ServiceComparison::Same || is_kept || self.is_dry_run {
-                return Ok::<_, String>((service, compared, Ok(())));
-            }
-            let done = copy_service(self.here, service, there.as_ref()).await;
-            Ok((service, compared, done))
-        });
-        let mut work = stream::iter(work).buffered(AT_ONCE);
-        while let Some((service, compared, done)) = work.try_next().await? {
-            match (compared, done) {
-                (_, Err(why)) => tally.refused.push(format!("{}: {why}", service.name)),
-                (ServiceComparison::Same, Ok(())) => tally.same += 1,
-                (ServiceComparison::Different, Ok(())) if !self.replaces => {
-                    tally.different.push(service.name.to_string());
-                }
-                (ServiceComparison::Different | ServiceComparison::Absent, Ok(())) => {
-                    tally.copied += 1
-                }
-            }
+    /// Records that both clusters have an item.
+    fn record(&mut self, key: &Key, nacos: Fingerprint, quorate: Fingerprint) {
+        let entry = self.baseline.get(key);
+        // If only Quorate differs from an existing baseline, `follow` has yet to sync that change.
+        let hides_change = nacos != quorate && entry.agreed.nacos.as_ref() == Some(&nacos);
+        if !hides_change {
+            self.baseline.agree(key, Pair { nacos: Some(nacos), quorate: Some(quorate) });
         }
-        Ok(tally)
     }
 
-    async fn switches(&self, wanted: &Value) -> Result<Tally, String> {
-        let mut tally = Tally::default();
-        if wanted.is_null() {
-            return Ok(tally);
-        }
-        let there = self.here.switches().await?;
-        let usual = json!(Switches::default());
-        for (name, entry) in SWITCHES.into_iter().filter(|(name, _)| !wanted[*name].is_null()) {
-            tally.found += 1;
-            if is_equal(&wanted[name], &there[name]) {
-                tally.same += 1;
-            } else if is_equal(&there[name], &usual[name]) || self.replaces {
-                // Nobody has said anything of it here.
-                if !self.is_dry_run
-                    && let Err(why) = self.here.set_switch(entry, &text(&wanted[name])).await
-                {
-                    tally.refused.push(format!("{name}: {why}"));
+    async fn namespaces(&mut self, source: &Inventory) -> Result<Tally> {
+        let existing = self.quorate.namespaces().await?;
+        let mut tally = Tally { found: source.namespaces.len(), ..Tally::default() };
+        for (id, namespace) in &source.namespaces {
+            let key = Key::Namespace(id.clone());
+            // A namespace that a dump only mentions has no name.
+            let is_named = !namespace.name.is_empty();
+            let stored = match existing.get(id) {
+                Some(target) if target.name == namespace.name || !is_named => {
+                    tally.same += 1;
+                    target.clone()
+                }
+                Some(_) if !self.replaces => {
+                    tally.different.push(id.clone());
                     continue;
                 }
-                tally.copied += 1;
-            } else {
-                tally.different.push(name.to_owned());
+                None if self.keeps_deleted(&key) => {
+                    tally.different.push(deleted_in_quorate(id));
+                    continue;
+                }
+                target => {
+                    let name = if is_named { &namespace.name } else { id }.clone();
+                    let new = Namespace { name, ..namespace.clone() };
+                    let result = if self.is_dry_run {
+                        Ok(())
+                    } else {
+                        self.quorate.put_namespace(id, &new, target.is_some()).await
+                    };
+                    tally.add_result(id.clone(), &result);
+                    if result.is_err() {
+                        continue;
+                    }
+                    new
+                }
+            };
+            if is_named {
+                let [nacos, quorate] = [namespace, &stored].map(Fingerprint::for_namespace);
+                self.record(&key, nacos, quorate);
             }
         }
         Ok(tally)
     }
-}
 
-/// Whether a refusal is of this configuration.
-fn is_of(refused: &str, name: &Name) -> bool {
-    refused.strip_prefix(&name.to_string()).is_some_and(|rest| rest.starts_with(": "))
-}
-
-/// Numbers are compared as such: one side may write `1.0` for `1`.
-fn is_equal(one: &Value, other: &Value) -> bool {
-    match (one, other) {
-        (Value::Object(one), Value::Object(other)) => {
-            one.len() == other.len()
-                && one.iter().all(|(key, it)| other.get(key).is_some_and(|that| is_equal(it, that)))
+    async fn releases(&mut self, source: &Inventory, notes: &mut Vec<String>) -> Result<Tally> {
+        let mut tally = Tally { found: source.releases.len(), ..Tally::default() };
+        for (name, release) in &source.releases {
+            let label = format!("{name} ({})", release.rule);
+            let target = match &release.rule {
+                GrayRule::Beta(_) => self.quorate.beta(name).await,
+                GrayRule::Tag(tag) => self.quorate.tag_release(name, tag).await,
+            };
+            let target = match target {
+                Err(error) if error.status() == Some(400) => {
+                    tally.refused.push(format!("{label}: {error}"));
+                    continue;
+                }
+                target => target?,
+            };
+            let key = Key::for_release(name, release);
+            if target.as_ref().is_some_and(|target| release.matches(target)) {
+                tally.same += 1;
+            } else if release.data_key.is_none() {
+                notes.push(format!("{label}: {HIDDEN_DATA_KEY}"));
+                continue;
+            } else if target.is_some() && !self.replaces {
+                tally.different.push(label);
+                continue;
+            } else if key.as_ref().is_some_and(|key| self.keeps_deleted(key)) {
+                tally.different.push(deleted_in_quorate(label));
+                continue;
+            } else {
+                let result = if self.is_dry_run {
+                    Ok(())
+                } else {
+                    self.quorate.publish_gray(name, release).await
+                };
+                tally.add_result(label, &result);
+                if result.is_err() {
+                    continue;
+                }
+            }
+            if let Some(key) = key {
+                self.record(&key, Fingerprint::for_beta(release), Fingerprint::for_beta(release));
+            }
         }
-        _ => match (one.as_f64(), other.as_f64()) {
-            // As far as four bytes can tell them apart.
-            (Some(one), Some(other)) => (one - other).abs() < 1e-6,
-            _ => one == other,
-        },
+        Ok(tally)
+    }
+
+    async fn services(&mut self, source: &Inventory) -> Result<Tally> {
+        let services: Vec<_> = source.services.iter().filter(|it| it.needs_copy()).collect();
+        let mut tally = Tally { found: services.len(), ..Tally::default() };
+        let (this, progress) = (&*self, &Progress::new("copying services", services.len()));
+        let copies = services.iter().map(|service| async move {
+            let outcome = this.service(service).await;
+            progress.step();
+            outcome
+        });
+        let outcomes: Vec<_> = stream::iter(copies).buffered(CONCURRENCY).try_collect().await?;
+        for (service, (outcome, target)) in services.into_iter().zip(outcomes) {
+            let name = service.name.to_string();
+            match outcome {
+                ServiceOutcome::Same => tally.same += 1,
+                ServiceOutcome::Different => tally.different.push(name),
+                ServiceOutcome::Copied(result) => tally.add_result(name, &result),
+            }
+            for instance in service.persistent() {
+                if target.as_ref().is_some_and(|target| target.contains(instance)) {
+                    let key = Key::Instance(service.name.clone(), instance.address());
+                    let fingerprint = Fingerprint::for_instance(instance);
+                    self.record(&key, fingerprint.clone(), fingerprint);
+                }
+            }
+        }
+        Ok(tally)
+    }
+
+    /// Copies one service. Also returns the service as Quorate has it afterwards.
+    async fn service(
+        &self,
+        source: &NacosService,
+    ) -> Result<(ServiceOutcome, Option<NacosService>), ApiError> {
+        let target = match self.quorate.service(&source.name).await {
+            Err(error) if error.status() == Some(400) => {
+                return Ok((ServiceOutcome::Copied(Err(error)), None));
+            }
+            target => target?,
+        };
+        let mut keys =
+            source.persistent().map(|it| Key::Instance(source.name.clone(), it.address()));
+        let outcome = match compare(source, target.as_ref()) {
+            ServiceComparison::Same => ServiceOutcome::Same,
+            ServiceComparison::Different if !self.replaces => ServiceOutcome::Different,
+            ServiceComparison::Absent if keys.any(|key| self.keeps_deleted(&key)) => {
+                ServiceOutcome::Different
+            }
+            ServiceComparison::Different | ServiceComparison::Absent if self.is_dry_run => {
+                ServiceOutcome::Copied(Ok(()))
+            }
+            ServiceComparison::Different | ServiceComparison::Absent => {
+                let result = copy_service(self.quorate, source, target.as_ref()).await;
+                let copied = self.quorate.service(&source.name).await?;
+                return Ok((ServiceOutcome::Copied(result), copied));
+            }
+        };
+        Ok((outcome, target))
     }
 }
 
-fn shown(name: &Name, release: &Release) -> String {
-    match release {
-        Release::Beta(_) => format!("{name} (beta)"),
-        Release::Tag(tag) => format!("{name} (tag {tag})"),
-    }
-}
-
-/// The publish of one content of a configuration that is not here: first the oldest, at last what is live there.
-fn step_of(name: &Name, source: &SourceConfig, number: usize) -> Option<Value> {
-    let SourceConfig { content, about, versions, .. } = source;
-    let before = match number.checked_sub(1) {
-        None => Live::new(Value::Null),
-        Some(last) => {
-            Live::new(json!({"md5": Md5::of(versions.get(last)?.as_bytes()).to_string()}))
-        }
-    };
-    Some(match versions.get(number) {
-        Some(version) => {
-            let content_type = about.content_type.clone();
-            publish(name, version, &About { content_type, ..About::default() }, &before)
-        }
-        None => publish(name, content, about, &before),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn earlier_contents_come_first_and_each_upon_the_last() {
-        let name = Name::new("public", "G", "a");
-        let versions = ["1", "2"].map(str::to_owned).to_vec();
-        let source = SourceConfig { content: "3".to_owned(), versions, ..SourceConfig::default() };
-        let steps: Vec<_> = (0..).map_while(|number| step_of(&name, &source, number)).collect();
-        let said = |key: &str| steps.iter().map(|it| text(&it["publish"][key])).collect::<Vec<_>>();
-        assert_eq!(said("content"), ["1", "2", "3"]);
-        assert_eq!(said("only"), ["new", "-", "-"]);
-        let md5 = |text: &str| Md5::of(text.as_bytes()).to_string();
-        assert_eq!(said("expectedMd5"), ["-".to_owned(), md5("1"), md5("2")]);
-    }
-
-    #[test]
-    fn numbers_are_equal_however_they_are_written() {
-        for (one, other, want) in [
-            (json!(1), json!(1.0), true),
-            (json!({"factor": 0.85}), json!({"factor": f64::from(0.85_f32)}), true),
-            (json!({"max": 1}), json!({"max": 2}), false),
-            (json!(true), json!(false), false),
-            (json!(null), json!(1), false),
-        ] {
-            assert_eq!(is_equal(&one, &other), want, "{one} {other}");
-        }
-    }
+enum ServiceOutcome {
+    Same,
+    Different,
+    Copied(Result<(), ApiError>),
 }

@@ -1,151 +1,152 @@
-//! Instances of one cluster that are shown on the other, so that consumers and providers can move one by one.
+//! Mirrors the ephemeral instances of one cluster in the other, so that consumers and providers can move
+//! independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use anyhow::{Context as _, Result};
+use futures_util::{StreamExt, stream};
 use hyper::Method;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::AT_ONCE;
+use super::CONCURRENCY;
+use super::log::{self, Event};
+use super::services::read_services;
 use crate::administer::data::Name;
-use crate::administer::nacos::{Instance, Nacos};
-use crate::administer::show::complain;
+use crate::administer::nacos::{Address, ApiError, Instance, Nacos};
 
-/// Metadata of an instance that is only shown: from which cluster it is.
-pub(super) const MARK: &str = "migration.from";
+/// The metadata key that marks a mirrored instance. Its value names the source cluster.
+pub(super) const MIRROR_KEY: &str = "migration.from";
 
-/// Between two beats of an instance.
-const BEAT_EVERY: Duration = Duration::from_secs(5);
-/// How long instances outlive a process that shows them no more, in milliseconds: until they are no longer given to
-/// clients, and until they are gone.
-const LIFE: [(&str, &str); 2] =
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+/// Milliseconds without a heartbeat until a mirrored instance is unhealthy, and until it is deleted.
+const TIMEOUTS: [(&str, &str); 2] =
     [("preserved.heart.beat.timeout", "20000"), ("preserved.ip.delete.timeout", "40000")];
 
-/// An instance of a service, and where it is.
-pub(super) type InstancePlace = (Name, (String, u64, String));
-type Instances = BTreeMap<InstancePlace, Instance>;
+/// A service and an address in it.
+type InstanceKey = (Name, Address);
+type Instances = BTreeMap<InstanceKey, Instance>;
 
-/// The instances of a cluster.
+/// The instances of one cluster.
 #[derive(Default)]
 pub(super) struct ClusterInstances {
-    /// Those that came there with their processes.
-    own: Instances,
-    /// Those that are only shown there.
-    shown: BTreeSet<InstancePlace>,
-    /// Those that do not live with a process.
+    /// Ephemeral instances that applications registered in this cluster.
+    native: Instances,
+    /// Ephemeral instances that are mirrored from the other cluster.
+    mirrored: BTreeSet<InstanceKey>,
     pub(super) persistent: Instances,
 }
 
 impl ClusterInstances {
-    /// Asks a cluster for those of some namespaces.
-    pub(super) async fn at(nacos: &Nacos, namespaces: &BTreeSet<String>) -> Result<Self, String> {
-        let mut services = Vec::new();
-        for namespace in namespaces {
-            services.extend(nacos.services(namespace).await?);
-        }
-        let read = services.iter().map(|name| nacos.service(name));
-        let all: Vec<_> = stream::iter(read).buffered(AT_ONCE).try_collect().await?;
-        let mut found = Self::default();
-        for service in all.into_iter().flatten() {
+    pub(super) async fn read(
+        server: &Nacos,
+        namespaces: &BTreeSet<String>,
+    ) -> Result<Self, ApiError> {
+        let mut all = Self::default();
+        for service in read_services(server, namespaces).await? {
             for instance in service.instances {
-                let place = (service.name.clone(), instance.place());
+                let key = (service.name.clone(), instance.address());
                 if !instance.is_ephemeral {
-                    found.persistent.insert(place, instance);
-                } else if instance.metadata.contains_key(MARK) {
-                    found.shown.insert(place);
+                    all.persistent.insert(key, instance);
+                } else if instance.metadata.contains_key(MIRROR_KEY) {
+                    all.mirrored.insert(key);
                 } else {
-                    found.own.insert(place, instance);
+                    all.native.insert(key, instance);
                 }
             }
         }
-        Ok(found)
+        Ok(all)
     }
 }
 
-/// What is shown on one side of the other.
+/// The instances of one cluster that this process has registered in the other.
 pub(super) struct Mirror {
-    /// Whose instances they are.
-    from: String,
-    held: Mutex<Instances>,
+    /// The value of [`MIRROR_KEY`].
+    source: String,
+    registered: Mutex<Instances>,
 }
 
 impl Mirror {
-    pub(super) fn new(from: &str) -> Self {
-        Self { from: from.to_owned(), held: Mutex::default() }
+    pub(super) fn new(source: &str) -> Self {
+        Self { source: source.to_owned(), registered: Mutex::default() }
     }
 
-    /// As one is registered on the other side.
     fn marked(&self, instance: &Instance) -> Instance {
         let mut marked = instance.clone();
-        let more = LIFE.into_iter().chain([(MARK, &*self.from)]);
-        marked.metadata.extend(more.map(|(name, it)| (name.to_owned(), Value::from(it))));
+        let metadata = TIMEOUTS.into_iter().chain([(MIRROR_KEY, &*self.source)]);
+        marked.metadata.extend(metadata.map(|(key, value)| (key.to_owned(), Value::from(value))));
         marked
     }
 
-    /// Keeps alive what is shown. While a side cannot be asked, its instances are as they were.
-    pub(super) async fn beat(&self, to: &Nacos) -> Infallible {
-        let mut is_told = false;
+    /// Keeps the mirrored instances alive, also while their source cluster is unreachable.
+    pub(super) async fn send_heartbeats(&self, target: &Nacos) -> Infallible {
+        let mut is_failing = false;
         loop {
-            tokio::time::sleep(BEAT_EVERY).await;
-            let held: Vec<_> = self.held.lock().clone().into_iter().collect();
-            let beats = held.iter().map(|((name, _), it)| to.beat(name, it));
-            let beats: Vec<_> = stream::iter(beats).buffer_unordered(AT_ONCE).collect().await;
-            // One that is not there any more is registered at the next look. If all fail, it is something else.
-            let why = beats.iter().find_map(|it| it.as_ref().err());
-            let all_failed = why.filter(|_| beats.iter().all(Result::is_err));
-            if let Some(why) = all_failed.filter(|_| !is_told) {
-                complain(&format!("the instances of {} are kept alive no more: {why}", self.from));
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let registered = self.registered.lock().clone();
+            let beats = registered.iter().map(|((name, _), instance)| target.beat(name, instance));
+            let results: Vec<_> = stream::iter(beats).buffer_unordered(CONCURRENCY).collect().await;
+            // The next pass registers an expired instance again, so only a general failure is reported.
+            let error = results.iter().find_map(|result| result.as_ref().err());
+            let error = error.filter(|_| results.iter().all(Result::is_err));
+            if let Some(error) = error.filter(|_| !is_failing) {
+                let event = Event::error("cannot send heartbeats for mirrored instances");
+                log::print(&event.with("error", error));
             }
-            is_told = all_failed.is_some();
+            is_failing = error.is_some();
         }
     }
 
-    /// Has one side show the instances of the other as they are now.
-    pub(super) async fn show(
+    /// Registers and deregisters instances on `server` so that it mirrors `source`.
+    pub(super) async fn update(
         &self,
-        from: &ClusterInstances,
-        there: &ClusterInstances,
-        to: &Nacos,
-    ) -> Result<(), String> {
-        let wanted = from.own.iter().filter(|(place, instance)| {
-            instance.is_healthy && instance.is_enabled && !there.own.contains_key(place)
+        source: &ClusterInstances,
+        target: &ClusterInstances,
+        server: &Nacos,
+    ) -> Result<()> {
+        let expected = source.native.iter().filter(|(key, instance)| {
+            instance.is_healthy && instance.is_enabled && !target.native.contains_key(key)
         });
-        let wanted: Instances =
-            wanted.map(|(place, instance)| (place.clone(), self.marked(instance))).collect();
-        let held = self.held.lock().clone();
-        let is_new = |(place, instance): &(&InstancePlace, &Instance)| {
-            held.get(*place) != Some(*instance) || !there.shown.contains(*place)
+        let expected: Instances =
+            expected.map(|(key, instance)| (key.clone(), self.marked(instance))).collect();
+        let registered = self.registered.lock().clone();
+        let is_outdated = |(key, instance): &(&InstanceKey, &Instance)| {
+            registered.get(*key) != Some(*instance) || !target.mirrored.contains(*key)
         };
-        let new = wanted.iter().filter(is_new).map(|(place, instance)| async move {
-            let done = to.register(Method::POST, &place.0, instance).await;
-            done.map_err(|why| format!("{}: {why}", place.0))?;
-            self.held.lock().insert(place.clone(), instance.clone());
-            Ok::<_, String>(())
+        let additions = expected.iter().filter(is_outdated).map(|(key, instance)| async move {
+            let sent = server.send_instance(Method::POST, &key.0, instance).await;
+            sent.with_context(|| format!("service {}", key.0))?;
+            self.registered.lock().insert(key.clone(), instance.clone());
+            Ok(())
         });
-        let done: Vec<_> = stream::iter(new).buffer_unordered(AT_ONCE).collect().await;
+        let added: Vec<Result<()>> = stream::iter(additions).buffered(CONCURRENCY).collect().await;
 
-        let over = held.iter().filter(|(place, _)| !wanted.contains_key(*place));
-        let over = over.map(|(place, instance)| async move {
-            // Where it has come to this side itself, it may be one with what was shown: that is left to end.
-            if there.shown.contains(place) || !there.own.contains_key(place) {
-                to.register(Method::DELETE, &place.0, instance).await?;
+        let obsolete = registered.iter().filter(|(key, _)| !expected.contains_key(*key));
+        let removals = obsolete.map(|(key, instance)| async move {
+            // If the provider has moved to the target, a deregistration could remove the provider itself.
+            if target.mirrored.contains(key) || !target.native.contains_key(key) {
+                let sent = server.send_instance(Method::DELETE, &key.0, instance).await;
+                sent.with_context(|| format!("service {}", key.0))?;
             }
-            self.held.lock().remove(place);
-            Ok::<_, String>(())
+            self.registered.lock().remove(key);
+            Ok(())
         });
-        let gone: Vec<_> = stream::iter(over).buffer_unordered(AT_ONCE).collect().await;
-        done.into_iter().chain(gone).collect()
+        let removed: Vec<Result<()>> = stream::iter(removals).buffered(CONCURRENCY).collect().await;
+        added.into_iter().chain(removed).collect()
     }
 
-    /// Shows nothing any more.
-    pub(super) async fn withdraw(&self, to: &Nacos) {
-        let held = std::mem::take(&mut *self.held.lock());
-        for ((name, _), instance) in held {
-            if let Err(why) = to.register(Method::DELETE, &name, &instance).await {
-                complain(&format!("{name}: {why}"));
+    /// Deregisters all mirrored instances.
+    pub(super) async fn withdraw(&self, target: &Nacos) {
+        let registered = std::mem::take(&mut *self.registered.lock());
+        for ((name, _), instance) in registered {
+            if let Err(error) = target.send_instance(Method::DELETE, &name, &instance).await {
+                let event = Event::error("cannot deregister a mirrored instance; it will expire");
+                log::print(&event.with("service", name).with("error", &error));
+                if error.is_outage() {
+                    return;
+                }
             }
         }
     }

@@ -1,81 +1,117 @@
-//! Services that are not there by themselves: those with persistent instances, and what operators said of others.
+//! Services that must be copied because no client recreates them: those with persistent instances or with
+//! their own settings.
 
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
 
-use crate::administer::nacos::{Instance, Nacos, NacosCluster, NacosService, is_filled};
+use super::CONCURRENCY;
+use super::item::Fingerprint;
+use crate::administer::nacos::{
+    ApiError, Instance, Nacos, NacosCluster, NacosService, has_entries,
+};
 
-/// A service beside the one of the same name here. `Absent`: there is none, or an empty one.
+/// The result of comparing a Nacos service with the one in Quorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ServiceComparison {
     Same,
     Different,
+    /// Quorate has no such service, or one without settings and persistent instances.
     Absent,
 }
 
 impl NacosService {
-    /// Whether a person has made it or said something of it. Others come and go with their instances.
-    pub(super) fn is_made(&self) -> bool {
-        let is_empty = self.instances.is_empty() && self.is_ephemeral != Some(true);
-        is_empty || self.persistent().next().is_some() || self.is_special()
+    /// Returns true unless the service exists only because of its ephemeral instances.
+    pub(super) fn needs_copy(&self) -> bool {
+        let was_created = self.instances.is_empty() && self.is_ephemeral == Some(false);
+        was_created || self.persistent().next().is_some() || self.has_settings()
     }
 
-    fn is_special(&self) -> bool {
+    fn has_settings(&self) -> bool {
         self.threshold > 0.0
-            || is_filled(&self.metadata)
-            || self.clusters.iter().any(NacosCluster::is_special)
+            || has_entries(&self.metadata)
+            || self.clusters.iter().any(NacosCluster::has_settings)
     }
 
     pub(super) fn persistent(&self) -> impl Iterator<Item = &Instance> {
         self.instances.iter().filter(|it| !it.is_ephemeral)
     }
+
+    /// Returns true if the service has a persistent instance with the same address and attributes.
+    pub(super) fn contains(&self, instance: &Instance) -> bool {
+        self.persistent().any(|other| {
+            other.address() == instance.address()
+                && Fingerprint::for_instance(other) == Fingerprint::for_instance(instance)
+        })
+    }
 }
 
-/// Whether the same is said of two instances. Their health is found out by each cluster.
-fn is_alike(one: &Instance, other: &Instance) -> bool {
-    one.place() == other.place()
-        && one.is_enabled == other.is_enabled
-        && (one.weight - other.weight).abs() < 1e-6
-        && one.metadata == other.metadata
+/// Reads all services of `namespaces` with their instances.
+pub(super) async fn read_services(
+    server: &Nacos,
+    namespaces: &BTreeSet<String>,
+) -> Result<Vec<NacosService>, ApiError> {
+    let mut names = Vec::new();
+    for namespace in namespaces {
+        names.extend(server.services(namespace).await?);
+    }
+    let reads = names.iter().map(|name| server.service(name));
+    let services: Vec<_> = stream::iter(reads).buffered(CONCURRENCY).try_collect().await?;
+    Ok(services.into_iter().flatten().collect())
 }
 
-/// Whether all that is wanted is there: what is here besides does not count.
-pub(super) fn compare(wanted: &NacosService, there: Option<&NacosService>) -> ServiceComparison {
-    let Some(there) = there else { return ServiceComparison::Absent };
-    let has_instance = |it: &Instance| there.persistent().any(|other| is_alike(it, other));
-    let has_cluster = |it: &NacosCluster| {
-        let known = there.clusters.iter().find(|other| other.name == it.name);
-        !it.is_special() || known.is_some_and(|other| other == it)
-    };
-    let is_same = (wanted.threshold - there.threshold).abs() < 1e-6
-        && (!is_filled(&wanted.metadata) || wanted.metadata == there.metadata)
-        && wanted.clusters.iter().all(has_cluster)
-        && wanted.persistent().all(has_instance);
-    // A copy that was broken off has made it, and nothing else.
-    let is_begun = there.persistent().next().is_none() && !there.is_special();
-    match (is_same, is_begun) {
+/// Reads the services to copy or verify. Unlike [`read_services`], it looks up the kind of empty services.
+pub(super) async fn read_source_services(
+    nacos: &Nacos,
+    namespaces: &BTreeSet<String>,
+) -> Result<Vec<NacosService>, ApiError> {
+    let mut services = read_services(nacos, namespaces).await?;
+    for service in &mut services {
+        if service.instances.is_empty() && service.is_ephemeral.is_none() {
+            service.is_ephemeral = nacos.is_ephemeral_service(&service.name).await;
+        }
+    }
+    Ok(services)
+}
+
+/// Checks whether `target` has everything that `source` has. Additional instances do not count.
+pub(super) fn compare(source: &NacosService, target: Option<&NacosService>) -> ServiceComparison {
+    let Some(target) = target else { return ServiceComparison::Absent };
+    let is_same = (source.threshold - target.threshold).abs() < 1e-6
+        && (!has_entries(&source.metadata) || source.metadata == target.metadata)
+        && source.clusters.iter().all(|it| !it.has_settings() || target.clusters.contains(it))
+        && source.persistent().all(|it| target.contains(it));
+    // An interrupted copy can leave an empty service.
+    let is_empty = target.persistent().next().is_none() && !target.has_settings();
+    match (is_same, is_empty) {
         (true, _) => ServiceComparison::Same,
         (false, true) => ServiceComparison::Absent,
         (false, false) => ServiceComparison::Different,
     }
 }
 
-/// Makes a service here, or says of it what is said there, and registers its persistent instances.
+/// Creates or updates a service in Quorate and registers its persistent instances.
 pub(super) async fn copy_service(
-    here: &Nacos,
-    wanted: &NacosService,
-    there: Option<&NacosService>,
-) -> Result<(), String> {
-    let has_ephemeral = wanted.instances.iter().any(|it| it.is_ephemeral);
-    let is_ephemeral = has_ephemeral || wanted.is_ephemeral == Some(true);
-    here.make_service(wanted, there.is_some(), is_ephemeral).await?;
-    let is_new = |it: &&Instance| {
-        there.is_none_or(|there| !there.persistent().any(|other| is_alike(it, other)))
-    };
-    for instance in wanted.persistent().filter(is_new) {
-        here.register(Method::POST, &wanted.name, instance).await?;
+    quorate: &Nacos,
+    source: &NacosService,
+    target: Option<&NacosService>,
+) -> Result<(), ApiError> {
+    let has_ephemeral = source.instances.iter().any(|it| it.is_ephemeral);
+    let is_ephemeral = has_ephemeral || source.is_ephemeral == Some(true);
+    quorate.put_service(source, target.is_some(), is_ephemeral).await?;
+    for instance in source.persistent() {
+        if target.is_some_and(|target| target.contains(instance)) {
+            continue;
+        }
+        // An earlier update overrides a registration, so an existing instance must be updated.
+        let mut existing = target.into_iter().flat_map(NacosService::persistent);
+        let exists = existing.any(|other| other.address() == instance.address());
+        let method = if exists { Method::PUT } else { Method::POST };
+        quorate.send_instance(method, &source.name, instance).await?;
     }
-    for cluster in wanted.clusters.iter().filter(|it| it.is_special()) {
-        here.set_cluster(&wanted.name, cluster).await?;
+    for cluster in source.clusters.iter().filter(|it| it.has_settings()) {
+        quorate.set_cluster(&source.name, cluster).await?;
     }
     Ok(())
 }

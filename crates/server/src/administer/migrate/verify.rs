@@ -1,238 +1,374 @@
-//! Whether both clusters have the same, who is still at the old one, and the end of the way.
+//! `quorate migrate verify` and `finish`: compares the clusters and finds the clients that still use Nacos.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::{Context as _, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 
-use super::inventory::Choice;
-use super::mirror::MARK;
+use super::baseline::{Baseline, state_name};
+use super::inventory::{API_LIMITS, GrayReleases, Selection, known_betas, namespace_ids};
+use super::item::{comparable_type, tag_set};
+use super::mirror::MIRROR_KEY;
 use super::progress::Progress;
-use super::{AT_ONCE, is_reserved, listed, marker, services};
+use super::report::{CopyReport, push_section};
+use super::services::{self, ServiceComparison, read_services, read_source_services};
+use super::sides::Pair;
+use super::{CONCURRENCY, is_reserved, reserved_note};
 use crate::administer::Printout;
-use crate::administer::data::{Desk, Name, PUBLIC};
-use crate::administer::nacos::{Nacos, NacosService};
+use crate::administer::data::{Live, Name};
+use crate::administer::nacos::{ApiError, GrayRule, Instance, Nacos, NacosService};
 use crate::administer::show::{row, table};
 
-/// What differs, and who is where.
+/// Configs or services that the text output names per client.
+const MAX_NAMES_PER_CLIENT: usize = 5;
+
+/// The differences between the clusters, and their clients. The JSON field names are a stable interface, in
+/// which "there" is Nacos and "here" is Quorate.
 #[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Verification {
-    /// Configurations of the other cluster.
-    there: usize,
-    /// On both sides, with one content.
-    equal: usize,
-    only_there: Vec<String>,
-    only_here: Vec<String>,
+pub(super) struct Verification {
+    #[serde(rename = "there")]
+    nacos_configs: usize,
+    #[serde(rename = "equal")]
+    equal_configs: usize,
+    #[serde(rename = "onlyThere")]
+    only_in_nacos: Vec<String>,
+    #[serde(rename = "onlyHere")]
+    only_in_quorate: Vec<String>,
     different: Vec<String>,
-    /// Services whose instances, or what is said of them, are not the same on both sides.
+    /// Services whose instances or settings differ.
     services: Vec<String>,
+    #[serde(rename = "equalServices")]
     equal_services: usize,
-    /// Addresses that listen to configurations.
-    listeners_there: BTreeSet<String>,
-    listeners_here: BTreeSet<String>,
-    /// Addresses that are told of changes of services.
-    subscribers_there: BTreeSet<String>,
-    subscribers_here: BTreeSet<String>,
-    /// Instances that are registered there by themselves, and not only shown.
-    instances_there: BTreeSet<String>,
-    instances_here: BTreeSet<String>,
+    #[serde(rename = "listenersThere")]
+    nacos_listeners: BTreeSet<String>,
+    #[serde(rename = "listenersHere")]
+    quorate_listeners: BTreeSet<String>,
+    #[serde(rename = "subscribersThere")]
+    nacos_subscribers: BTreeSet<String>,
+    #[serde(rename = "subscribersHere")]
+    quorate_subscribers: BTreeSet<String>,
+    /// Ephemeral instances that are not mirrored from the other cluster.
+    #[serde(rename = "instancesThere")]
+    nacos_instances: BTreeSet<String>,
+    #[serde(rename = "instancesHere")]
+    quorate_instances: BTreeSet<String>,
+    #[serde(rename = "missingNamespaces")]
+    missing_namespaces: Vec<String>,
+    /// The configs that each Nacos client listens to.
+    #[serde(rename = "nacosListeners")]
+    configs_by_listener: BTreeMap<String, BTreeSet<String>>,
+    /// The services that each Nacos client subscribes to.
+    #[serde(rename = "nacosSubscribers")]
+    services_by_subscriber: BTreeMap<String, BTreeSet<String>>,
+    warnings: Vec<String>,
+}
+
+/// The comparison of one config.
+struct ConfigCheck<'a> {
+    name: &'a Name,
+    listeners: Pair<Vec<String>>,
+    /// The parts that differ, other than the content.
+    differences: Vec<String>,
+    warning: Option<String>,
 }
 
 impl Verification {
+    async fn run(
+        servers: Pair<&Nacos>,
+        selection: &Selection,
+        baseline: &Baseline,
+    ) -> Result<Self> {
+        let mut result = Self::default();
+        let listed = servers.try_map(|server| server.namespaces()).await?;
+        let missing = listed.nacos.keys().filter(|id| !listed.quorate.contains_key(*id));
+        result.missing_namespaces = missing.filter(|id| selection.includes(id)).cloned().collect();
+        let mut ids = BTreeSet::new();
+        for (server, listed) in [(servers.nacos, &listed.nacos), (servers.quorate, &listed.quorate)]
+        {
+            ids.extend(
+                namespace_ids(server, listed, selection, baseline, &mut result.warnings).await,
+            );
+        }
+        result.compare_configs(servers, &ids, known_betas(baseline, selection)).await?;
+        result.compare_services(servers, &ids).await?;
+        result.warnings.push(API_LIMITS.to_owned());
+        Ok(result)
+    }
+
+    /// Converts the plan for copying a database dump.
+    pub(super) fn from_plan(plan: CopyReport) -> Self {
+        let mut result = Self { warnings: plan.warnings, ..Self::default() };
+        result.warnings.extend(plan.notes);
+        for (kind, tally) in plan.kinds {
+            if kind == "configurations" {
+                (result.nacos_configs, result.equal_configs) = (tally.found, tally.same);
+            }
+            let missing = tally.copied_names.into_iter().chain(tally.refused);
+            if kind == "namespaces" {
+                result.missing_namespaces.extend(missing);
+            } else {
+                result.only_in_nacos.extend(missing);
+            }
+            result.different.extend(tally.different);
+        }
+        result
+    }
+
+    async fn compare_configs(
+        &mut self,
+        servers: Pair<&Nacos>,
+        ids: &BTreeSet<String>,
+        betas: Vec<Name>,
+    ) -> Result<()> {
+        let mut md5s: Pair<BTreeMap<Name, String>> = Pair::default();
+        for id in ids {
+            md5s.nacos.extend(servers.nacos.configs(id).await?);
+            md5s.quorate.extend(servers.quorate.configs(id).await?);
+        }
+        self.warnings.extend(md5s.nacos.keys().filter_map(reserved_note));
+        let names = md5s.nacos.keys().chain(md5s.quorate.keys()).chain(&betas);
+        let names: BTreeSet<_> = names.filter(|name| !is_reserved(name)).collect();
+        let progress = Progress::new("comparing configurations", names.len());
+        // Every config is checked, however long that takes: a missed listener would lose its server.
+        let checks = names.iter().map(|name| check_config(servers, name));
+        let mut checks = stream::iter(checks).buffered(CONCURRENCY);
+        let mut warnings = BTreeSet::new();
+        while let Some(ConfigCheck { name, listeners, differences, warning }) =
+            checks.try_next().await?
+        {
+            progress.step();
+            self.nacos_configs += usize::from(md5s.nacos.contains_key(name));
+            match (md5s.nacos.get(name), md5s.quorate.get(name)) {
+                (Some(nacos), Some(quorate)) if nacos == quorate => self.equal_configs += 1,
+                (Some(_), Some(_)) => self.different.push(name.to_string()),
+                (Some(_), None) => self.only_in_nacos.push(name.to_string()),
+                (None, Some(_)) => self.only_in_quorate.push(name.to_string()),
+                (None, None) => {}
+            }
+            self.different.extend(differences.iter().map(|part| format!("{name} ({part})")));
+            for address in listeners.nacos {
+                self.configs_by_listener.entry(address).or_default().insert(name.to_string());
+            }
+            self.quorate_listeners.extend(listeners.quorate);
+            warnings.extend(warning);
+        }
+        self.nacos_listeners = self.configs_by_listener.keys().cloned().collect();
+        self.warnings.extend(warnings);
+        Ok(())
+    }
+
+    async fn compare_services(
+        &mut self,
+        servers: Pair<&Nacos>,
+        ids: &BTreeSet<String>,
+    ) -> Result<()> {
+        let by_name = |services: Vec<NacosService>| -> BTreeMap<_, _> {
+            services.into_iter().map(|service| (service.name.clone(), service)).collect()
+        };
+        let nacos = by_name(read_source_services(servers.nacos, ids).await?);
+        let quorate = by_name(read_services(servers.quorate, ids).await?);
+        self.services_by_subscriber = subscribers(servers.nacos, &nacos).await?;
+        self.nacos_subscribers = self.services_by_subscriber.keys().cloned().collect();
+        self.quorate_subscribers =
+            subscribers(servers.quorate, &quorate).await?.into_keys().collect();
+        for name in nacos.keys().chain(quorate.keys()).collect::<BTreeSet<_>>() {
+            let service = Pair { nacos: nacos.get(name), quorate: quorate.get(name) };
+            let is_copied = service.nacos.filter(|it| it.needs_copy()).is_none_or(|source| {
+                services::compare(source, service.quorate) == ServiceComparison::Same
+            });
+            let enabled = service.map(|service| addresses(*service, |it| it.is_enabled));
+            if is_copied && enabled.nacos == enabled.quorate {
+                self.equal_services += 1;
+            } else {
+                self.services.push(name.to_string());
+            }
+            let is_native = |it: &Instance| {
+                it.is_enabled && it.is_ephemeral && !it.metadata.contains_key(MIRROR_KEY)
+            };
+            let native = service.map(|service| addresses(*service, is_native));
+            self.nacos_instances.extend(native.nacos.iter().map(|it| format!("{name} {it}")));
+            self.quorate_instances.extend(native.quorate.iter().map(|it| format!("{name} {it}")));
+        }
+        Ok(())
+    }
+
     const fn is_equal(&self) -> bool {
-        self.only_there.is_empty()
-            && self.only_here.is_empty()
+        self.only_in_nacos.is_empty()
+            && self.only_in_quorate.is_empty()
             && self.different.is_empty()
             && self.services.is_empty()
+            && self.missing_namespaces.is_empty()
+    }
+
+    /// Returns a line for each client that still uses Nacos.
+    fn nacos_clients(&self) -> Vec<String> {
+        let describe = |verb: &str, (address, names): (&String, &BTreeSet<String>)| {
+            let shown: Vec<_> =
+                names.iter().take(MAX_NAMES_PER_CLIENT).map(String::as_str).collect();
+            let rest = names.len() - shown.len();
+            let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
+            format!("{address} {verb} {}{more}", shown.join(", "))
+        };
+        let listeners = self.configs_by_listener.iter().map(|it| describe("listens to", it));
+        let subscribers =
+            self.services_by_subscriber.iter().map(|it| describe("subscribes to", it));
+        let instances = self.nacos_instances.iter().map(|it| format!("{it} is registered"));
+        listeners.chain(subscribers).chain(instances).collect()
+    }
+
+    fn to_text(&self, has_clients: bool) -> String {
+        let Self { equal_configs, equal_services, .. } = self;
+        let mut text =
+            format!("{equal_configs} configurations and {equal_services} services are equal\n");
+        push_section(&mut text, "NAMESPACES MISSING IN QUORATE", &self.missing_namespaces);
+        push_section(&mut text, "ONLY IN NACOS", &self.only_in_nacos);
+        push_section(&mut text, "ONLY IN QUORATE", &self.only_in_quorate);
+        push_section(&mut text, "DIFFERENT", &self.different);
+        push_section(&mut text, "DIFFERENT SERVICES", &self.services);
+        push_section(&mut text, "WARNINGS", &self.warnings);
+        if has_clients {
+            let counts = |title: &str, nacos: &BTreeSet<String>, quorate: &BTreeSet<String>| {
+                row([title.to_owned(), nacos.len().to_string(), quorate.len().to_string()])
+            };
+            text.push('\n');
+            text.push_str(&table(&[
+                row(["", "NACOS", "QUORATE"]),
+                counts("configuration listeners", &self.nacos_listeners, &self.quorate_listeners),
+                counts("service subscribers", &self.nacos_subscribers, &self.quorate_subscribers),
+                counts("ephemeral instances", &self.nacos_instances, &self.quorate_instances),
+            ]));
+            push_section(&mut text, "CLIENTS STILL ON NACOS", &self.nacos_clients());
+        }
+        text
+    }
+
+    /// Renders the result. A comparison with a database dump has no clients.
+    pub(super) fn printout(&self, is_json: bool, has_clients: bool) -> Printout {
+        let text = if is_json { format!("{:#}\n", json!(self)) } else { self.to_text(has_clients) };
+        Printout { healthy: self.is_equal(), text }
     }
 }
 
-async fn namespaces(
-    there: &Nacos,
-    here: &Nacos,
-    choice: &Choice,
-) -> Result<BTreeSet<String>, String> {
-    let mut all = BTreeSet::from([PUBLIC.to_owned()]);
-    for side in [there, here] {
-        all.extend(side.namespaces().await?.into_iter().map(|[id, ..]| id));
+async fn check_config<'a>(
+    servers: Pair<&Nacos>,
+    name: &'a Name,
+) -> Result<ConfigCheck<'a>, ApiError> {
+    let configs = servers.try_map(|server| server.config(name)).await?;
+    let mut differences = Vec::new();
+    if configs.nacos.content().is_some() && configs.nacos.md5() == configs.quorate.md5() {
+        differences.extend(missing_metadata(&configs).into_iter().map(str::to_owned));
     }
-    all.retain(|id| choice.has(id));
-    all.extend(choice.unlisted(all.clone().into_iter()));
-    Ok(all)
-}
-
-async fn compare(there: &Nacos, here: &Nacos, choice: &Choice) -> Result<Verification, String> {
-    let mut compared = Verification::default();
-    let namespaces = namespaces(there, here, choice).await?;
-    let [mut old, mut new] = [BTreeMap::new(), BTreeMap::new()];
-    for namespace in &namespaces {
-        old.extend(there.configs(namespace).await?);
-        new.extend(here.configs(namespace).await?);
+    let GrayReleases { beta, tags, warning } = GrayReleases::read(servers.nacos, name).await?;
+    match (beta, servers.quorate.beta(name).await?) {
+        (None, None) => {}
+        (Some(nacos), Some(quorate)) if nacos.matches(&quorate) => {}
+        (Some(nacos), Some(quorate))
+            if nacos.content == quorate.content && nacos.rule == quorate.rule =>
+        {
+            differences.push("data key of the beta release".to_owned());
+        }
+        _ => differences.push("beta".to_owned()),
     }
-    old.retain(|name, _| !is_reserved(name));
-    new.retain(|name, _| !is_reserved(name));
-    for (name, md5) in &old {
-        match new.get(name) {
-            None => compared.only_there.push(name.to_string()),
-            Some(other) if other == md5 => compared.equal += 1,
-            Some(_) => compared.different.push(name.to_string()),
+    for release in tags {
+        let GrayRule::Tag(tag) = &release.rule else { continue };
+        if !servers.quorate.tag_release(name, tag).await?.is_some_and(|copy| release.matches(&copy))
+        {
+            differences.push(release.rule.to_string());
         }
     }
-    compared.there = old.len();
-    let is_only_here = |name: &&Name| !old.contains_key(*name);
-    compared.only_here = new.keys().filter(is_only_here).map(ToString::to_string).collect();
+    let listeners = servers.try_map(|server| server.listeners(name)).await?;
+    Ok(ConfigCheck { name, listeners, differences, warning })
+}
 
-    let progress = Progress::new("ask who listens", old.len());
-    let progress = &progress;
-    // Of each one, however long that takes: a client that is missed loses its server.
-    let asked = old.keys().map(|name| async move {
-        let both = (there.listeners(name).await?, here.listeners(name).await?);
-        let is_equal = there.beta(name).await? == here.beta(name).await?;
-        progress.step();
-        Ok::<_, String>((both, (!is_equal).then(|| format!("{name} (beta)"))))
-    });
-    let mut listeners = stream::iter(asked).buffer_unordered(AT_ONCE);
-    while let Some(((old, new), beta)) = listeners.try_next().await? {
-        compared.different.extend(beta);
-        compared.listeners_there.extend(old);
-        compared.listeners_here.extend(new);
-    }
-    drop(listeners);
-
-    let [old, new] =
-        [services_of(there, &namespaces).await?, services_of(here, &namespaces).await?];
-    compared.subscribers_there = subscribers(there, &old).await?;
-    compared.subscribers_here = subscribers(here, &new).await?;
-    let names: BTreeSet<_> = old.keys().chain(new.keys()).collect();
-    for name in names {
-        let is_said = match old.get(name).filter(|it| it.is_made()) {
-            Some(made) => {
-                services::compare(made, new.get(name)) == services::ServiceComparison::Same
-            }
-            None => true,
+/// Returns the metadata fields that are set in Nacos and have another value in Quorate.
+fn missing_metadata(configs: &Pair<Live>) -> Vec<&'static str> {
+    let fields = [
+        ("type", "type"),
+        ("desc", "description"),
+        ("configTags", "tags"),
+        ("appName", "application"),
+        ("encryptedDataKey", "data key"),
+    ];
+    let differs = |key: &str| {
+        let Pair { nacos, quorate } = configs.map(|live| live.text(key).unwrap_or_default());
+        let is_equal = match key {
+            "type" => comparable_type(nacos) == comparable_type(quorate),
+            "configTags" => tag_set(nacos) == tag_set(quorate),
+            _ => nacos == quorate,
         };
-        let [old, new] = [&old, &new].map(|all| all.get(name).map(places).unwrap_or_default());
-        if is_said && old.keys().eq(new.keys()) {
-            compared.equal_services += 1;
-        } else {
-            compared.services.push(name.to_string());
-        }
-        let own = |all: &BTreeMap<String, bool>| {
-            let own = all.iter().filter(|(_, is_shown)| !**is_shown);
-            own.map(|(place, _)| format!("{name} {place}")).collect::<Vec<_>>()
-        };
-        compared.instances_there.extend(own(&old));
-        compared.instances_here.extend(own(&new));
-    }
-    Ok(compared)
-}
-
-async fn services_of(
-    side: &Nacos,
-    namespaces: &BTreeSet<String>,
-) -> Result<BTreeMap<Name, NacosService>, String> {
-    let mut names = Vec::new();
-    for namespace in namespaces {
-        names.extend(side.services(namespace).await?);
-    }
-    let read = names.iter().map(|name| side.service(name));
-    let all: Vec<_> = stream::iter(read).buffered(AT_ONCE).try_collect().await?;
-    Ok(all.into_iter().flatten().map(|service| (service.name.clone(), service)).collect())
-}
-
-async fn subscribers(
-    side: &Nacos,
-    services: &BTreeMap<Name, NacosService>,
-) -> Result<BTreeSet<String>, String> {
-    let asked = services.keys().map(|name| side.subscribers(name));
-    let all: Vec<_> = stream::iter(asked).buffer_unordered(AT_ONCE).try_collect().await?;
-    Ok(all.into_iter().flatten().collect())
-}
-
-/// Where the instances of a service are that clients get, and whether each is only shown there.
-fn places(service: &NacosService) -> BTreeMap<String, bool> {
-    let given = service.instances.iter().filter(|it| it.is_enabled);
-    // Persistent ones stay where they are until the old cluster ends.
-    let is_shown = |it: &crate::administer::nacos::Instance| {
-        !it.is_ephemeral || it.metadata.contains_key(MARK)
+        !nacos.trim().is_empty() && !is_equal
     };
-    given.map(|it| (format!("{}:{}", it.ip, it.port), is_shown(it))).collect()
+    fields.into_iter().filter(|(key, _)| differs(key)).map(|(_, label)| label).collect()
 }
 
-fn shown(compared: &Verification) -> String {
-    let Verification { equal, equal_services, .. } = compared;
-    let mut text = format!("{equal} configurations and {equal_services} services are equal\n");
-    listed(&mut text, "ONLY THERE", &compared.only_there);
-    listed(&mut text, "ONLY HERE", &compared.only_here);
-    listed(&mut text, "DIFFERENT", &compared.different);
-    listed(&mut text, "DIFFERENT SERVICES", &compared.services);
-    let counts = |all: &BTreeSet<String>| all.len().to_string();
-    text.push('\n');
-    text.push_str(&table(&[
-        row(["", "THERE", "HERE"]),
-        row([
-            "clients that listen to configurations".to_owned(),
-            counts(&compared.listeners_there),
-            counts(&compared.listeners_here),
-        ]),
-        row([
-            "clients that look for services".to_owned(),
-            counts(&compared.subscribers_there),
-            counts(&compared.subscribers_here),
-        ]),
-        row([
-            "instances that registered".to_owned(),
-            counts(&compared.instances_there),
-            counts(&compared.instances_here),
-        ]),
-    ]));
-    text
+/// Returns the services of each subscriber.
+async fn subscribers(
+    server: &Nacos,
+    services: &BTreeMap<Name, NacosService>,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let reads = services.keys().map(|name| server.subscribers(name));
+    let lists: Vec<_> = stream::iter(reads).buffered(CONCURRENCY).try_collect().await?;
+    let mut by_subscriber = BTreeMap::<_, BTreeSet<_>>::new();
+    for (name, addresses) in services.keys().zip(lists) {
+        for address in addresses {
+            by_subscriber.entry(address).or_default().insert(name.to_string());
+        }
+    }
+    Ok(by_subscriber)
 }
 
-/// Says what differs.
+fn addresses(
+    service: Option<&NacosService>,
+    filter: impl Fn(&Instance) -> bool,
+) -> BTreeSet<String> {
+    let instances = service.into_iter().flat_map(|service| &service.instances);
+    instances.filter(|it| filter(it)).map(|it| format!("{}:{}", it.ip, it.port)).collect()
+}
+
 pub(super) async fn verify(
-    desk: &Desk,
-    there: &Nacos,
-    here: &Nacos,
-    choice: &Choice,
-) -> Result<Printout, String> {
-    let compared = compare(there, here, choice).await?;
-    let text = if desk.is_json { format!("{:#}\n", json!(compared)) } else { shown(&compared) };
-    Ok(Printout { healthy: compared.is_equal(), text })
+    servers: Pair<&Nacos>,
+    selection: &Selection,
+    baseline: &Baseline,
+    is_json: bool,
+) -> Result<Printout> {
+    Ok(Verification::run(servers, selection, baseline).await?.printout(is_json, true))
 }
 
-/// Ends what follows, once nobody needs the old cluster.
+/// Deletes the migration state, which ends `follow`. Unless it is forced, it first checks that the clusters
+/// are equal and that no client uses Nacos.
 pub(super) async fn finish(
-    desk: &Desk,
-    there: &Nacos,
-    here: &Nacos,
-    choice: &Choice,
+    servers: Pair<&Nacos>,
+    selection: &Selection,
     is_forced: bool,
-) -> Result<Printout, String> {
+    is_json: bool,
+) -> Result<Printout> {
     if !is_forced {
-        let compared = compare(there, here, choice).await?;
-        let clients = compared.listeners_there.iter().chain(&compared.subscribers_there);
-        let left: Vec<_> = clients.chain(&compared.instances_there).cloned().collect();
-        if !left.is_empty() || !compared.is_equal() {
-            if desk.is_json {
-                let text = format!("{:#}\n", json!({"finished": false, "compared": compared}));
-                return Ok(Printout { text, healthy: false });
-            }
-            let mut text = shown(&compared);
-            listed(&mut text, "STILL THERE", &left);
-            text.push_str("not finished: --force ends it although something is left there\n");
+        let baseline = Baseline::load(servers.quorate).await?;
+        let result = Verification::run(servers, selection, &baseline).await?;
+        if !result.is_equal() || !result.nacos_clients().is_empty() {
+            let text = if is_json {
+                format!("{:#}\n", json!({"finished": false, "compared": result}))
+            } else {
+                result.to_text(true)
+                    + "not finished: clients or differences remain; resolve them, or pass --force\n"
+            };
             return Ok(Printout { text, healthy: false });
         }
     }
-    if here.config(&marker()).await?.content().is_some() {
-        here.remove(&marker()).await?;
+    let name = state_name();
+    if servers.quorate.config(&name).await?.content().is_some() {
+        servers
+            .quorate
+            .delete_config(&name, None)
+            .await
+            .context("cannot delete the migration state")?;
     }
-    let text = if desk.is_json {
+    let text = if is_json {
         format!("{:#}\n", json!({"finished": true}))
     } else {
-        "finished: nothing follows any more, and the old cluster can be ended\n".to_owned()
+        "finished: the sync has ended, and you can shut down Nacos\n".to_owned()
     };
     Ok(text.into())
 }

@@ -1,74 +1,115 @@
-//! Configurations of a Nacos server.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! Configs and gray releases in the Nacos API.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
+
+use std::collections::BTreeMap;
+use std::fmt;
 
 use hyper::Method;
 use quorate_core::content::Md5;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{Nacos, plain, said};
-use crate::administer::data::{About, Live, Name, PUBLIC};
+use super::session::{Body, error_message};
+use super::{ApiError, Nacos, form_body, is_not_found};
+use crate::administer::client::{FORM, OutgoingRequest};
+use crate::administer::data::{About, Live, Name, PUBLIC, publish};
 use crate::administer::show::text;
 use crate::text::pairs::encoded;
 
-/// Rows of a page, which have their contents in v1.
-const PAGE_ROWS: usize = 200;
+/// Page size of config lists, whose rows include the content in API v1.
+pub(super) const PAGE_ROWS: usize = 200;
+/// Nacos and its SDKs encrypt configs whose data ID has this prefix.
+const CIPHER_PREFIX: &str = "cipher-";
+const CHANGES_PATH: &str = "/quorate/v1/changes";
 
-/// Who else than everybody gets a content.
+/// Selects the clients that receive a gray release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::administer) enum Release {
-    /// Clients at these addresses, with commas.
+pub(in crate::administer) enum GrayRule {
+    /// Comma-separated client IP addresses.
     Beta(String),
-    /// Clients with this tag.
     Tag(String),
 }
 
-/// A namespace, as v1 calls it: the public one has no name.
+impl fmt::Display for GrayRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Beta(_) => f.write_str("beta"),
+            Self::Tag(tag) => write!(f, "tag {tag}"),
+        }
+    }
+}
+
+/// A beta or tag release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::administer) struct GrayRelease {
+    pub(in crate::administer) rule: GrayRule,
+    pub(in crate::administer) content: String,
+    /// Empty if the content is not encrypted. `None` if the content may be encrypted but the API does
+    /// not return the ciphertext together with its key.
+    pub(in crate::administer) data_key: Option<String>,
+}
+
+impl GrayRelease {
+    /// Returns true if `copy` has the same rule, content and data key. Where a key is not visible, any
+    /// key but the empty one matches.
+    pub(in crate::administer) fn matches(&self, copy: &Self) -> bool {
+        let is_key_equal = match (&self.data_key, &copy.data_key) {
+            (Some(key), Some(other)) => key == other,
+            (None, Some(other)) => !other.is_empty(),
+            (_, None) => true,
+        };
+        self.rule == copy.rule && self.content == copy.content && is_key_equal
+    }
+}
+
+/// Returns the `tenant` parameter of API v1, which is empty for the public namespace.
 fn tenant(namespace: &str) -> &str {
     if namespace == PUBLIC { "" } else { namespace }
 }
 
+/// Returns the namespace of a row in a config list.
+pub(super) fn row_namespace(row: &Value) -> Option<&str> {
+    let id = row["namespaceId"].as_str().or(row["tenant"].as_str())?;
+    Some(if id.is_empty() { PUBLIC } else { id })
+}
+
+fn md5_of(content: &str) -> String {
+    Md5::of(content.as_bytes()).to_string()
+}
+
 impl Nacos {
-    fn key(&self, Name { namespace, group, name }: &Name) -> String {
-        let [group, name] = [group, name].map(|it| encoded(it));
+    pub(super) fn config_query(&self, name: &Name) -> String {
+        form_body(&self.config_fields(name))
+    }
+
+    fn config_fields<'a>(
+        &self,
+        Name { namespace, group, name }: &'a Name,
+    ) -> Vec<(&'static str, &'a str)> {
         if self.is_v3 {
-            format!("dataId={name}&groupName={group}&namespaceId={}", encoded(namespace))
+            vec![("dataId", name), ("groupName", group), ("namespaceId", namespace)]
         } else {
-            format!("dataId={name}&group={group}&tenant={}", encoded(tenant(namespace)))
+            vec![("dataId", name), ("group", group), ("tenant", tenant(namespace))]
         }
     }
 
-    /// Its namespaces: their ids, what people call them, and what they are for. The public one is not among them.
-    pub(in crate::administer) async fn namespaces(&self) -> Result<Vec<[String; 3]>, String> {
-        let path = self.at("/v3/admin/core/namespace/list", "/v1/console/namespaces");
-        let found = self.found(&path).await?;
-        let rows = found.as_array().ok_or("its list of namespaces is no list")?;
-        let said = |row: &Value, key: &str| row[key].as_str().unwrap_or_default().to_owned();
-        let rows = rows.iter().map(|row| {
-            ["namespace", "namespaceShowName", "namespaceDesc"].map(|key| said(row, key))
-        });
-        Ok(rows.filter(|[id, ..]| !id.is_empty() && id != PUBLIC).collect())
+    fn config_path(&self) -> String {
+        self.route("/v3/admin/cs/config", "/v1/cs/configs")
     }
 
-    pub(in crate::administer) async fn make_namespace(
-        &self,
-        [id, title, purpose]: &[String; 3],
-    ) -> Result<(), String> {
-        let form = [
-            ("customNamespaceId", &**id),
-            ("namespaceId", id),
-            ("namespaceName", title),
-            ("namespaceDesc", purpose),
-        ];
-        let path = self.at("/v3/admin/core/namespace", "/v1/console/namespaces");
-        self.send_form(Method::POST, &path, &form, &[]).await
+    fn beta_path(&self, name: &Name) -> String {
+        let path = self.route("/v3/admin/cs/config/beta?", "/v1/cs/configs?beta=true&");
+        format!("{path}{}", self.config_query(name))
     }
 
-    /// The names and md5s of a namespace's configurations.
+    /// Returns the MD5 of every config in a namespace.
     pub(in crate::administer) async fn configs(
         &self,
         namespace: &str,
-    ) -> Result<Vec<(Name, String)>, String> {
-        let path = self.at(
+    ) -> Result<BTreeMap<Name, String>, ApiError> {
+        let path = self.route(
             &format!(
                 "/v3/admin/cs/config/list?search=blur&dataId=&groupName=&namespaceId={}&",
                 encoded(namespace)
@@ -79,183 +120,261 @@ impl Nacos {
             ),
         );
         let rows = self.pages(&path, PAGE_ROWS).await?;
+        // Nacos 3.x matches the namespace with SQL LIKE, so `app_dev` also returns rows of `app-dev`.
+        let rows = rows.iter().filter(|row| row_namespace(row).is_none_or(|id| id == namespace));
         let read = |row: &Value| {
-            let group = row["groupName"].as_str().or(row["group"].as_str()).unwrap_or_default();
-            let name = Name::new(namespace, group, &text(&row["dataId"]));
-            // Servers of 1.x do not say it, but the content.
-            let content = row["content"].as_str().unwrap_or_default();
+            let group = row["groupName"].as_str().or(row["group"].as_str());
+            let Some((group, data_id)) = group.zip(row["dataId"].as_str()) else {
+                return Err(self.malformed(&path, "a row has no group or data ID"));
+            };
+            // API v1 lists the content instead of its MD5.
             let md5 = row["md5"].as_str().filter(|md5| !md5.is_empty()).map(str::to_owned);
-            (name, md5.unwrap_or_else(|| Md5::of(content.as_bytes()).to_string()))
+            let md5 = md5.unwrap_or_else(|| md5_of(row["content"].as_str().unwrap_or_default()));
+            Ok((Name::new(namespace, group, data_id), md5))
         };
-        Ok(rows.iter().map(read).collect())
+        rows.map(read).collect()
     }
 
-    pub(in crate::administer) async fn config(&self, name: &Name) -> Result<Live, String> {
-        let key = self.key(name);
-        let path = self
-            .at(&format!("/v3/admin/cs/config?{key}"), &format!("/v1/cs/configs?show=all&{key}"));
-        self.found(&path).await.map(Live::new)
+    /// Returns a config with its metadata. It has no content if the config does not exist.
+    pub(in crate::administer) async fn config(&self, name: &Name) -> Result<Live, ApiError> {
+        let query = self.config_query(name);
+        let path = self.route("/v3/admin/cs/config?", "/v1/cs/configs?show=all&") + &query;
+        let answer = self.get(&path, Body::Json).await?;
+        // API v1 responds with an empty body if the config does not exist.
+        if is_not_found(&answer) || (answer.status == 200 && answer.body.is_empty() && !self.is_v3)
+        {
+            return Ok(Live::new(Value::Null));
+        }
+        let mut detail = self.payload(&path, &answer)?;
+        if !detail.is_null() && !detail["content"].is_string() {
+            return Err(self.malformed(&path, "the config has no content"));
+        }
+        if detail["encryptedDataKey"].as_str().is_some_and(|key| !key.is_empty())
+            && Live::new(detail.clone()).is_decrypted()
+            && !self.is_v3
+        {
+            // An encryption plugin decrypted the content. The list has the stored ciphertext.
+            let path = format!("{}?search=accurate&{query}&", self.config_path());
+            let rows = self.pages(&path, PAGE_ROWS).await?;
+            let mut contents = rows.iter().filter_map(|row| row["content"].as_str());
+            if let Some(ciphertext) = contents.find(|content| detail["md5"] == md5_of(content)) {
+                detail["content"] = ciphertext.into();
+            }
+        }
+        Ok(Live::new(detail))
     }
 
-    /// What clients at some addresses get instead. Releases by tag are in no answer.
+    /// Returns the beta release of a config.
     pub(in crate::administer) async fn beta(
         &self,
         name: &Name,
-    ) -> Result<Option<(Release, String)>, String> {
-        let key = self.key(name);
-        let path = self.at(
-            &format!("/v3/admin/cs/config/beta?{key}"),
-            &format!("/v1/cs/configs?beta=true&{key}"),
-        );
-        let found = self.found(&path).await?;
-        let rule: Value = serde_json::from_str(&text(&found["grayRule"])).unwrap_or_default();
-        let addresses = found["betaIps"].as_str().or(rule["expr"].as_str()).unwrap_or_default();
-        let release = Release::Beta(addresses.to_owned());
-        Ok(found["content"].as_str().map(|content| (release, content.to_owned())))
+    ) -> Result<Option<GrayRelease>, ApiError> {
+        let path = self.beta_path(name);
+        let beta = self.find(&path).await?;
+        if beta.is_null() {
+            return Ok(None);
+        }
+        let rule: Value = serde_json::from_str(&text(&beta["grayRule"])).unwrap_or_default();
+        let addresses = beta["betaIps"].as_str().or(rule["expr"].as_str());
+        let Some((addresses, content)) = addresses.zip(beta["content"].as_str()) else {
+            return Err(self.malformed(&path, "the beta release has no content or addresses"));
+        };
+        let data_key = match beta["encryptedDataKey"].as_str() {
+            // Nacos with embedded storage omits the key.
+            None if name.name.starts_with(CIPHER_PREFIX) => None,
+            None | Some("") => Some(String::new()),
+            // If the MD5 does not match, an encryption plugin decrypted the content.
+            Some(key) => beta["md5"]
+                .as_str()
+                .is_none_or(|md5| md5 == md5_of(content))
+                .then(|| key.to_owned()),
+        };
+        let rule = GrayRule::Beta(addresses.to_owned());
+        Ok(Some(GrayRelease { rule, content: content.to_owned(), data_key }))
     }
 
-    /// What clients with a tag get, if that is something of their own.
-    pub(in crate::administer) async fn tagged(
+    /// Returns the release of a config for one tag.
+    pub(in crate::administer) async fn tag_release(
         &self,
         name: &Name,
         tag: &str,
-    ) -> Result<Option<String>, String> {
-        let Name { namespace, group, name } = name;
-        let [tenant, group, name, tag] = [tenant(namespace), group, name, tag].map(encoded);
-        let path = format!(
-            "{}/v1/cs/configs?dataId={name}&group={group}&tenant={tenant}&tag={tag}",
-            self.context
-        );
-        let answer = self.get(&path).await?;
-        let text = String::from_utf8_lossy(&answer.body);
-        match answer.status {
-            200 => Ok(Some(text.into_owned())),
-            404 => Ok(None),
-            status => Err(format!("{} answers {status}: {}", plain(&path), said(&answer.body))),
+    ) -> Result<Option<GrayRelease>, ApiError> {
+        let query = form_body(&[
+            ("dataId", &name.name),
+            ("group", &name.group),
+            ("tenant", tenant(&name.namespace)),
+            ("tag", tag),
+        ]);
+        let path = format!("{}/v1/cs/configs?{query}", self.context);
+        let answer = self.get(&path, Body::Content).await?;
+        if is_not_found(&answer) {
+            return Ok(None);
         }
-    }
-
-    /// How often a configuration was written, as far as that is kept.
-    pub(in crate::administer) async fn records(&self, name: &Name) -> Result<u64, String> {
-        let key = self.key(name);
-        let path = self.at(
-            &format!("/v3/admin/cs/history/list?{key}&pageNo=1&pageSize=1"),
-            &format!("/v1/cs/history?search=accurate&{key}&pageNo=1&pageSize=1"),
-        );
-        Ok(self.found(&path).await?["totalCount"].as_u64().unwrap_or_default())
-    }
-
-    /// Earlier contents that are kept, the oldest first, at most so many.
-    pub(in crate::administer) async fn versions(
-        &self,
-        name: &Name,
-        most: usize,
-    ) -> Result<Vec<String>, String> {
-        let key = self.key(name);
-        let path = self.at(
-            &format!("/v3/admin/cs/history/list?{key}&pageNo=1&pageSize={most}"),
-            &format!("/v1/cs/history?search=accurate&{key}&pageNo=1&pageSize={most}"),
-        );
-        let found = self.found(&path).await?;
-        let mut versions = Vec::new();
-        let is_formal = |row: &&Value| {
-            row["publishType"] != "gray" && row["grayName"].as_str().is_none_or(str::is_empty)
-        };
-        for row in found["pageItems"].as_array().into_iter().flatten().rev().filter(is_formal) {
-            let nid = text(&row["id"]);
-            let path = self.at(
-                &format!("/v3/admin/cs/history?{key}&nid={nid}"),
-                &format!("/v1/cs/history?{key}&nid={nid}"),
-            );
-            let content = self.found(&path).await?["content"].take();
-            // A record has what it replaced, and the first one what was there first.
-            if let Value::String(content) = content
-                && versions.last() != Some(&content)
-            {
-                versions.push(content);
-            }
+        if answer.status != 200 {
+            return Err(self.session.status_error(&path, &answer));
         }
-        Ok(versions)
+        let content = String::from_utf8(answer.body.to_vec());
+        let content = content.map_err(|_| self.malformed(&path, "the content is not UTF-8"))?;
+        let data_key = (!name.name.starts_with(CIPHER_PREFIX)).then(String::new);
+        Ok(Some(GrayRelease { rule: GrayRule::Tag(tag.to_owned()), content, data_key }))
     }
 
-    /// Publishes in the place of what has this md5; without one, where nothing is, or over anything.
+    /// Publishes a config in place of `replaced`. The write fails if the content has changed since, except
+    /// that Nacos cannot make the creation of a config conditional.
     pub(in crate::administer) async fn publish(
         &self,
         name: &Name,
-        (content, about): (&str, &About),
-        expected: Option<&str>,
-    ) -> Result<(), String> {
-        let mut form = self.form(name, content);
-        for (said, _, shown) in about.said() {
-            let key = if shown == "configTags" && !self.is_v3 { "config_tags" } else { shown };
-            form.extend(said.as_ref().map(|said| (key, &**said)));
+        content: &str,
+        metadata: &About,
+        replaced: &Live,
+    ) -> Result<(), ApiError> {
+        if self.is_quorate() {
+            return self.apply_one(publish(name, content, metadata, replaced)).await;
         }
-        let headers: Vec<_> = expected.map(|md5| ("casMd5", md5)).into_iter().collect();
-        let path = self.at("/v3/admin/cs/config", "/v1/cs/configs");
-        self.send_form(Method::POST, &path, &form, &headers).await
+        let md5 = replaced.md5();
+        let headers: Vec<_> = md5.as_deref().map(|md5| ("casMd5", md5)).into_iter().collect();
+        let form = self.publish_form(name, content, metadata);
+        self.send_form(Method::POST, &self.config_path(), &form, &headers).await
     }
 
-    /// What each publish says.
-    fn form<'a>(
+    fn publish_form<'a>(
         &self,
-        Name { namespace, group, name }: &'a Name,
+        name: &'a Name,
         content: &'a str,
+        metadata: &'a About,
     ) -> Vec<(&'static str, &'a str)> {
-        let key = if self.is_v3 {
-            [("groupName", &**group), ("namespaceId", &**namespace)]
-        } else {
-            [("group", &**group), ("tenant", tenant(namespace))]
-        };
-        [("dataId", &**name), ("content", content)].into_iter().chain(key).collect()
+        let mut form = self.config_fields(name);
+        form.push(("content", content));
+        for (value, _, key) in metadata.said() {
+            let key = if key == "configTags" && !self.is_v3 { "config_tags" } else { key };
+            form.extend(value.as_deref().map(|value| (key, value)));
+        }
+        form
     }
 
-    pub(in crate::administer) async fn release(
+    /// Deletes a config. Quorate deletes it only if it still has `expected_md5`; Nacos has no such check.
+    pub(in crate::administer) async fn delete_config(
         &self,
         name: &Name,
-        release: &Release,
-        content: &str,
-    ) -> Result<(), String> {
-        let mut form = self.form(name, content);
-        let mut headers = Vec::new();
-        match release {
-            Release::Beta(addresses) => headers.push(("betaIps", &**addresses)),
-            Release::Tag(tag) => form.push(("tag", &**tag)),
+        expected_md5: Option<&str>,
+    ) -> Result<(), ApiError> {
+        if self.is_quorate() {
+            let remove = json!({"namespace": name.namespace, "group": name.group,
+                "dataId": name.name, "expectedMd5": expected_md5});
+            return self.apply_one(json!({"remove": remove})).await;
         }
-        let path = self.at("/v3/admin/cs/config", "/v1/cs/configs");
-        self.send_form(Method::POST, &path, &form, &headers).await
-    }
-
-    /// Has all clients get what everybody gets.
-    pub(in crate::administer) async fn end_beta(&self, name: &Name) -> Result<(), String> {
-        let key = self.key(name);
-        let path = self.at(
-            &format!("/v3/admin/cs/config/beta?{key}"),
-            &format!("/v1/cs/configs?beta=true&{key}"),
-        );
+        let path = format!("{}?{}", self.config_path(), self.config_query(name));
         self.send_form(Method::DELETE, &path, &[], &[]).await
     }
 
-    pub(in crate::administer) async fn remove(&self, name: &Name) -> Result<(), String> {
-        let key = self.key(name);
-        let path = self.at(&format!("/v3/admin/cs/config?{key}"), &format!("/v1/cs/configs?{key}"));
-        self.send_form(Method::DELETE, &path, &[], &[]).await
+    /// Applies changes to Quorate atomically. Returns the index of the change that was rejected, if any,
+    /// and the error.
+    pub(in crate::administer) async fn apply(
+        &self,
+        changes: &[Value],
+    ) -> Result<Option<(usize, ApiError)>, ApiError> {
+        let request = OutgoingRequest {
+            method: Method::POST,
+            path: CHANGES_PATH,
+            form: "application/json",
+            body: json!({"changes": changes}).to_string().into(),
+            headers: &[],
+        };
+        let answer = self.send(&request, Body::Json).await?;
+        if answer.status == 200 {
+            return Ok(None);
+        }
+        let error = self.session.status_error(CHANGES_PATH, &answer);
+        let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let number = page["change"].as_u64().and_then(|number| usize::try_from(number).ok());
+        match number.and_then(|number| number.checked_sub(1)).filter(|at| *at < changes.len()) {
+            Some(index) => Ok(Some((index, error))),
+            None => Err(error),
+        }
     }
 
-    /// The addresses of clients that listen to a configuration.
+    async fn apply_one(&self, change: Value) -> Result<(), ApiError> {
+        self.apply(&[change]).await?.map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    /// Asks Quorate whether it would reject a config, and returns its reason.
+    pub(in crate::administer) async fn rejection(
+        &self,
+        name: &Name,
+        content: &str,
+        metadata: &About,
+    ) -> Result<Option<String>, ApiError> {
+        let path = &format!("{}/v3/console/cs/config?dry-run=true", self.context);
+        let body = form_body(&self.publish_form(name, content, metadata)).into();
+        let request =
+            OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
+        let answer = self.send(&request, Body::Json).await?;
+        match answer.status {
+            // A user with read access can still see the rest of the plan.
+            403 => Ok(None),
+            400 | 413 => Ok(Some(error_message(&answer.body))),
+            _ => {
+                let forecast = self.payload(path, &answer)?;
+                Ok((forecast["outcome"] == "refuse").then(|| text(&forecast["reason"])))
+            }
+        }
+    }
+
+    /// Returns Quorate's list of the configs in a namespace, with their metadata.
+    pub(in crate::administer) async fn catalog(
+        &self,
+        namespace: &str,
+    ) -> Result<BTreeMap<Name, Value>, ApiError> {
+        let path =
+            format!("/quorate/v1/configs?namespace={}&limit={PAGE_ROWS}", encoded(namespace));
+        let (mut rows, mut after) = (BTreeMap::new(), String::new());
+        loop {
+            let page = self.get_json(&format!("{path}{after}")).await?;
+            for row in page["configs"].as_array().into_iter().flatten() {
+                let [group, data_id] = ["group", "dataId"].map(|key| text(&row[key]));
+                rows.insert(Name::new(namespace, &group, &data_id), row.clone());
+            }
+            let Some(next) = page["next"].as_str() else { return Ok(rows) };
+            after = format!("&after={}", encoded(next));
+        }
+    }
+
+    pub(in crate::administer) async fn publish_gray(
+        &self,
+        name: &Name,
+        GrayRelease { rule, content, data_key }: &GrayRelease,
+    ) -> Result<(), ApiError> {
+        let mut form = self.config_fields(name);
+        form.push(("content", content));
+        let data_key = data_key.as_deref().filter(|key| !key.is_empty());
+        form.extend(data_key.map(|key| ("encryptedDataKey", key)));
+        let mut headers = Vec::new();
+        match rule {
+            GrayRule::Beta(addresses) => headers.push(("betaIps", &**addresses)),
+            GrayRule::Tag(tag) => form.push(("tag", tag)),
+        }
+        self.send_form(Method::POST, &self.config_path(), &form, &headers).await
+    }
+
+    pub(in crate::administer) async fn stop_beta(&self, name: &Name) -> Result<(), ApiError> {
+        self.send_form(Method::DELETE, &self.beta_path(name), &[], &[]).await
+    }
+
+    /// Returns the addresses of the clients that listen to a config.
     pub(in crate::administer) async fn listeners(
         &self,
         name: &Name,
-    ) -> Result<Vec<String>, String> {
-        let key = self.key(name);
-        let path = self.at(
-            &format!("/v3/admin/cs/config/listener?{key}"),
-            &format!("/v1/cs/configs/listener?{key}&sampleTime=1"),
+    ) -> Result<Vec<String>, ApiError> {
+        let query = self.config_query(name);
+        let path = self.route(
+            &format!("/v3/admin/cs/config/listener?{query}"),
+            &format!("/v1/cs/configs/listener?{query}&sampleTime=1"),
         );
-        let found = self.found(&path).await?;
-        // Two of the reference's spellings.
-        let all = ["listenersStatus", "lisentersGroupkeyStatus"]
+        let found = self.find(&path).await?;
+        // The second key is misspelled in Nacos.
+        let listeners = ["listenersStatus", "lisentersGroupkeyStatus"]
             .into_iter()
             .find_map(|key| found[key].as_object());
-        Ok(all.into_iter().flat_map(|all| all.keys().cloned()).collect())
+        Ok(listeners.into_iter().flat_map(|all| all.keys().cloned()).collect())
     }
 }

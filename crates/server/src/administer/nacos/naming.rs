@@ -1,50 +1,60 @@
-//! Services and instances of a Nacos server.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! Services, instances and naming switches in the Nacos API.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
 
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
-use super::Nacos;
+use super::{ApiError, Nacos, form_body};
 use crate::administer::data::Name;
 use crate::administer::show::text;
 use crate::text::pairs::encoded;
 
-/// Rows of a page.
 const PAGE_ROWS: usize = 500;
 
-/// What operators say of a service, and what is registered there.
+/// Identifies an instance within its service.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::administer) struct Address {
+    pub(in crate::administer) ip: String,
+    pub(in crate::administer) port: u64,
+    pub(in crate::administer) cluster: String,
+}
+
+/// A service with its settings and instances.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::administer) struct NacosService {
     pub(in crate::administer) name: Name,
     pub(in crate::administer) threshold: f64,
     pub(in crate::administer) metadata: Value,
     pub(in crate::administer) selector: Value,
-    /// Ends with its last instance; `None`: the server does not say it.
+    /// `None` if the server does not report it.
     pub(in crate::administer) is_ephemeral: Option<bool>,
     pub(in crate::administer) clusters: Vec<NacosCluster>,
     pub(in crate::administer) instances: Vec<Instance>,
 }
 
-/// A part of a service, and how its persistent instances are checked.
+/// A cluster of a service, with the health check of its persistent instances.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::administer) struct NacosCluster {
     pub(in crate::administer) name: String,
     pub(in crate::administer) checker: Value,
-    /// `None`: each is checked at its own port.
+    /// The health check port. `None` means each instance's own port.
     pub(in crate::administer) port: Option<u64>,
     pub(in crate::administer) metadata: Value,
 }
 
 impl NacosCluster {
-    /// Whether an operator has said anything of it.
-    pub(in crate::administer) fn is_special(&self) -> bool {
-        let is_usual = self.checker.is_null() || self.checker == json!({"type": "TCP"});
-        !is_usual || self.port.is_some() || is_filled(&self.metadata)
+    /// Returns true if any setting differs from its default.
+    pub(in crate::administer) fn has_settings(&self) -> bool {
+        let is_default = self.checker.is_null() || self.checker == json!({"type": "TCP"});
+        !is_default || self.port.is_some() || has_entries(&self.metadata)
     }
 }
 
-/// Whether metadata have anything in them.
-pub(in crate::administer) fn is_filled(metadata: &Value) -> bool {
+/// Returns true if `metadata` is a non-empty object.
+pub(in crate::administer) fn has_entries(metadata: &Value) -> bool {
     metadata.as_object().is_some_and(|it| !it.is_empty())
 }
 
@@ -74,35 +84,33 @@ impl Instance {
         }
     }
 
-    /// Where it is: no two of a service have the same.
-    pub(in crate::administer) fn place(&self) -> (String, u64, String) {
-        (self.ip.clone(), self.port, self.cluster.clone())
+    pub(in crate::administer) fn address(&self) -> Address {
+        Address { ip: self.ip.clone(), port: self.port, cluster: self.cluster.clone() }
     }
 }
 
-/// A service as v1 writes it in one parameter.
+/// Returns the `group@@service` form of API v1.
 fn grouped(Name { group, name, .. }: &Name) -> String {
     format!("{group}@@{name}")
 }
 
-/// What names a service in a request. Servers of 1.x and 2.x put the group before the name by themselves.
-fn named(Name { namespace, group, name }: &Name) -> [(&'static str, &str); 3] {
+/// Returns the request parameters that identify a service.
+fn service_fields(Name { namespace, group, name }: &Name) -> [(&'static str, &str); 3] {
     [("namespaceId", namespace), ("groupName", group), ("serviceName", name)]
 }
 
-/// The same as parameters.
 fn query(name: &Name) -> String {
-    named(name).map(|(key, value)| format!("{key}={}", encoded(value))).join("&")
+    form_body(&service_fields(name))
 }
 
 impl Nacos {
-    /// The services of a namespace.
+    /// Lists the services of a namespace.
     pub(in crate::administer) async fn services(
         &self,
         namespace: &str,
-    ) -> Result<Vec<Name>, String> {
+    ) -> Result<Vec<Name>, ApiError> {
         let namespace_id = encoded(namespace);
-        let path = self.at(
+        let path = self.route(
             &format!("/v3/admin/ns/service/list?namespaceId={namespace_id}&"),
             &format!("/v1/ns/catalog/services?namespaceId={namespace_id}&"),
         );
@@ -112,20 +120,26 @@ impl Nacos {
         Ok(rows.iter().map(name).collect())
     }
 
-    /// One service with all its instances; `None`: it is not there.
+    /// Returns a service with all its instances, or `None` if it does not exist.
     pub(in crate::administer) async fn service(
         &self,
         name: &Name,
-    ) -> Result<Option<NacosService>, String> {
+    ) -> Result<Option<NacosService>, ApiError> {
         let key = query(name);
-        let path = self
-            .at(&format!("/v3/admin/ns/service?{key}"), &format!("/v1/ns/catalog/service?{key}"));
-        let mut found = match self.found(&path).await {
-            Ok(Value::Null) => return Ok(None),
-            // v3 refuses what is not there as a wrong parameter.
-            Err(why) if self.is_v3 && why.contains("answers 400") => return Ok(None),
-            found => found?,
-        };
+        let path = self.route(
+            &format!("/v3/admin/ns/service?{key}"),
+            &format!("/v1/ns/catalog/service?{key}"),
+        );
+        let mut found = self.find(&path).await?;
+        if found.is_null() {
+            return Ok(None);
+        }
+        if !found["clusterMap"].is_object()
+            && !found["service"].is_object()
+            && found["serviceName"].is_null()
+        {
+            return Err(self.malformed(&path, "expected a service"));
+        }
         let clusters = clusters(&found);
         if found["service"].is_object() {
             found = found["service"].take();
@@ -145,93 +159,111 @@ impl Nacos {
         }))
     }
 
-    async fn instances_of(&self, name: &Name, cluster: &str) -> Result<Vec<Instance>, String> {
-        let (key, cluster) = (query(name), encoded(cluster));
+    /// Returns whether a service is ephemeral according to API v2, which Nacos has since 2.2. API v1 does
+    /// not report it.
+    pub(in crate::administer) async fn is_ephemeral_service(&self, name: &Name) -> Option<bool> {
+        let path = format!("{}/v2/ns/service?{}", self.context, query(name));
+        self.get_json(&path).await.ok()?["ephemeral"].as_bool()
+    }
+
+    async fn instances_of(&self, name: &Name, cluster: &str) -> Result<Vec<Instance>, ApiError> {
+        let query = format!("{}&clusterName={}", query(name), encoded(cluster));
+        let path = self.route(
+            &format!("/v3/admin/ns/instance/list?{query}"),
+            &format!("/v1/ns/catalog/instances?{query}&"),
+        );
+        // The cluster is not found if its last instance has just been deregistered.
         let rows = if self.is_v3 {
-            let path = format!("/v3/admin/ns/instance/list?{key}&clusterName={cluster}");
-            // `Null` when its last instance has just gone.
-            let found = self.found(&format!("{}{path}", self.context)).await?;
-            found.as_array().cloned().unwrap_or_default()
+            let found = self.find(&path).await?;
+            let rows = found.as_array().cloned().or(found.is_null().then(Vec::new));
+            rows.ok_or_else(|| self.malformed(&path, "expected a list"))?
         } else {
-            let path = format!("/v1/ns/catalog/instances?{key}&clusterName={cluster}&");
-            match self.pages(&format!("{}{path}", self.context), PAGE_ROWS).await {
-                Err(why) if why.ends_with("no list") => Vec::new(),
+            match self.pages(&path, PAGE_ROWS).await {
+                Err(ApiError::Status { message, .. }) if message.contains("is not found!") => {
+                    Vec::new()
+                }
                 rows => rows?,
             }
         };
         Ok(rows.iter().map(Instance::read).collect())
     }
 
-    /// Makes a service, or changes what is said of one.
-    pub(in crate::administer) async fn make_service(
+    /// Creates a service, or updates its settings if it `exists`.
+    pub(in crate::administer) async fn put_service(
         &self,
         service: &NacosService,
-        is_there: bool,
+        exists: bool,
         is_ephemeral: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApiError> {
         let NacosService { name, threshold, metadata, selector, .. } = service;
-        let metadata = if is_filled(metadata) { metadata.to_string() } else { String::new() };
+        let metadata = if has_entries(metadata) { metadata.to_string() } else { String::new() };
         let selector = match selector["type"].as_str() {
             Some("label") => selector.to_string(),
             _ => String::new(),
         };
         let threshold = threshold.to_string();
         let is_ephemeral = is_ephemeral.to_string();
-        let mut form = named(name).to_vec();
+        let mut form = service_fields(name).to_vec();
         form.extend([
             ("protectThreshold", &*threshold),
             ("metadata", &*metadata),
             ("selector", &*selector),
         ]);
-        // Those before 3.0 go by its first instance.
+        // Before Nacos 3.0, the first instance determines the kind of a service.
         if self.is_v3 {
             form.push(("ephemeral", &is_ephemeral));
         }
-        let method = if is_there { Method::PUT } else { Method::POST };
-        self.send_form(method, &self.at("/v3/admin/ns/service", "/v1/ns/service"), &form, &[]).await
+        let method = if exists { Method::PUT } else { Method::POST };
+        self.send_form(method, &self.route("/v3/admin/ns/service", "/v1/ns/service"), &form, &[])
+            .await
     }
 
-    /// Says how a cluster's instances are checked.
+    /// Sets the health check and the metadata of a cluster.
     pub(in crate::administer) async fn set_cluster(
         &self,
         name: &Name,
         cluster: &NacosCluster,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApiError> {
         let NacosCluster { name: cluster_name, checker, port, metadata } = cluster;
         let port_text = port.unwrap_or(80).to_string();
-        let uses_own = port.is_none().to_string();
+        let uses_instance_port = port.is_none().to_string();
         let checker = if checker.is_null() {
             json!({"type": "TCP"}).to_string()
         } else {
             checker.to_string()
         };
-        let metadata = if is_filled(metadata) { metadata.to_string() } else { String::new() };
-        let mut form = named(name).to_vec();
+        let metadata = if has_entries(metadata) { metadata.to_string() } else { String::new() };
+        let mut form = service_fields(name).to_vec();
         form.extend([
             ("clusterName", &**cluster_name),
             ("checkPort", &port_text),
-            ("useInstancePort4Check", &uses_own),
+            ("useInstancePort4Check", &uses_instance_port),
             ("healthChecker", &checker),
             ("metadata", &metadata),
         ]);
-        self.send_form(Method::PUT, &self.at("/v3/admin/ns/cluster", "/v1/ns/cluster"), &form, &[])
-            .await
+        self.send_form(
+            Method::PUT,
+            &self.route("/v3/admin/ns/cluster", "/v1/ns/cluster"),
+            &form,
+            &[],
+        )
+        .await
     }
 
-    /// Registers an instance, changes what is said of it (`PUT`), or takes it back (`DELETE`).
-    pub(in crate::administer) async fn register(
+    /// Registers (`POST`), updates (`PUT`) or deregisters (`DELETE`) an instance.
+    pub(in crate::administer) async fn send_instance(
         &self,
         method: Method,
         name: &Name,
         instance: &Instance,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApiError> {
         let Instance { ip, port, cluster, weight, is_healthy, is_enabled, is_ephemeral, metadata } =
             instance;
         let [port, weight] = [port.to_string(), weight.to_string()];
         let [healthy, enabled, ephemeral] =
             [is_healthy, is_enabled, is_ephemeral].map(ToString::to_string);
         let metadata = json!(metadata).to_string();
-        let mut form = named(name).to_vec();
+        let mut form = service_fields(name).to_vec();
         form.extend([
             ("ip", &**ip),
             ("port", &port),
@@ -242,29 +274,27 @@ impl Nacos {
             ("ephemeral", &ephemeral),
             ("metadata", &metadata),
         ]);
-        let is_changed = method == Method::PUT;
-        let v3 = if is_changed { "/v3/admin/ns/instance" } else { "/v3/client/ns/instance" };
-        let path = self.at(v3, "/v1/ns/instance");
-        // A body of a removal is not read everywhere.
+        let is_update = method == Method::PUT;
+        let v3 = if is_update { "/v3/admin/ns/instance" } else { "/v3/client/ns/instance" };
+        let path = self.route(v3, "/v1/ns/instance");
+        // Some servers ignore the body of a DELETE request.
         if method == Method::DELETE {
-            let pairs: Vec<_> =
-                form.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
-            let path = format!("{path}?{}", pairs.join("&"));
+            let path = format!("{path}?{}", form_body(&form));
             return self.send_form(method, &path, &[], &[]).await;
         }
         self.send_form(method, &path, &form, &[]).await
     }
 
-    /// Says that an instance lives.
+    /// Sends a heartbeat for an ephemeral instance.
     pub(in crate::administer) async fn beat(
         &self,
         name: &Name,
         instance: &Instance,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApiError> {
         if self.is_v3 {
             let Instance { ip, port, cluster, .. } = instance;
             let port = port.to_string();
-            let mut form = named(name).to_vec();
+            let mut form = service_fields(name).to_vec();
             form.extend([
                 ("ip", &**ip),
                 ("port", &port),
@@ -287,57 +317,57 @@ impl Nacos {
         self.send_form(Method::PUT, &path, &[], &[]).await
     }
 
-    /// The addresses of clients that are told of changes of a service.
+    /// Returns the addresses of the subscribers of a service.
     pub(in crate::administer) async fn subscribers(
         &self,
         name: &Name,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, ApiError> {
         let key = query(name);
-        let path = self.at(
+        let path = self.route(
             &format!("/v3/admin/ns/service/subscribers?{key}&"),
             &format!("/v1/ns/service/subscribers?{key}&"),
         );
         let rows = self.pages(&path, PAGE_ROWS).await?;
-        // v1 also has those of services whose names begin so.
-        let is_it = |row: &&Value| self.is_v3 || row["serviceName"] == grouped(name);
+        // API v1 also returns the subscribers of services with similar names.
+        let is_exact = |row: &&Value| self.is_v3 || row["serviceName"] == grouped(name);
         let address = |row: &Value| text(row.get("address").unwrap_or(&row["addrStr"]));
-        Ok(rows.iter().filter(is_it).map(address).collect())
+        Ok(rows.iter().filter(is_exact).map(address).collect())
     }
 
-    /// The switches of naming, by their names.
-    pub(in crate::administer) async fn switches(&self) -> Result<Value, String> {
-        self.found(&self.at("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches")).await
+    /// Returns the naming switches as a JSON object.
+    pub(in crate::administer) async fn switches(&self) -> Result<Value, ApiError> {
+        self.get_json(&self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches")).await
     }
 
     pub(in crate::administer) async fn set_switch(
         &self,
         entry: &str,
         value: &str,
-    ) -> Result<(), String> {
-        let path = self.at("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches");
+    ) -> Result<(), ApiError> {
+        let path = self.route("/v3/admin/ns/ops/switches", "/v1/ns/operator/switches");
         self.send_form(Method::PUT, &path, &[("entry", entry), ("value", value)], &[]).await
     }
 }
 
-/// The clusters of a service: v1 lists them, v3 has them by name.
+/// Reads the clusters of a service, which are a list in API v1 and a map in API v3.
 fn clusters(found: &Value) -> Vec<NacosCluster> {
     let by_name = found["clusterMap"].as_object().into_iter().flat_map(|all| all.values());
     let listed = found["clusters"].as_array().into_iter().flatten();
     let read = |row: &Value| {
         let name = row["clusterName"].as_str().or(row["name"].as_str()).unwrap_or("DEFAULT");
-        let uses_own = ["useInstancePortForCheck", "useIPPort4Check", "useIpPort4Check"]
+        let uses_instance_port = ["useInstancePortForCheck", "useIPPort4Check", "useIpPort4Check"]
             .iter()
             .find_map(|key| row[*key].as_bool());
         let port = row["healthyCheckPort"].as_u64().or(row["defaultCheckPort"].as_u64());
         let mut checker = row["healthChecker"].clone();
-        // What is null says nothing.
+        // A null field is equivalent to an absent one.
         if let Some(checker) = checker.as_object_mut() {
             checker.retain(|_, value| !value.is_null());
         }
         NacosCluster {
             name: name.to_owned(),
             checker,
-            port: port.filter(|_| uses_own == Some(false)),
+            port: port.filter(|_| uses_instance_port == Some(false)),
             metadata: row["metadata"].clone(),
         }
     };

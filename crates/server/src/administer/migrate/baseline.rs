@@ -1,0 +1,287 @@
+//! The migration state: the baseline of every synced item, stored as one config in Quorate.
+//!
+//! Each save is one compare-and-set write, so it is atomic. `copy` and `follow` can both save: a writer
+//! that loses the race reloads the state and reapplies its own changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result, bail};
+use quorate_core::content::Md5;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::item::{Fingerprint, Key};
+use super::sides::{Pair, Side};
+use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
+use crate::administer::data::{About, Live, Name, PUBLIC};
+use crate::administer::nacos::Nacos;
+
+/// The format of the state. Quorate 0.2 wrote no version and no baseline.
+const VERSION: u32 = 1;
+const MAX_SAVE_ATTEMPTS: usize = 10;
+
+/// Returns the name of the config that holds the state.
+pub(super) fn state_name() -> Name {
+    Name::new(PUBLIC, RULES_GROUP, MIGRATION_DATA_ID)
+}
+
+/// The stored state of one item.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredEntry", into = "StoredEntry")]
+pub(super) struct Entry {
+    /// The state of each side at the last agreement.
+    pub(super) agreed: Pair<Option<Fingerprint>>,
+    pub(super) pending: Option<PendingWrite>,
+}
+
+/// A write that is recorded before it is sent. If the process dies before it records the result, the next
+/// run can tell this write from a user's change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PendingWrite {
+    pub(super) target: Side,
+    /// `None` is a deletion.
+    pub(super) value: Option<Fingerprint>,
+    /// The newest record in the target's history before the write, if the write changes a config's content.
+    pub(super) last_record_id: Option<u64>,
+}
+
+/// The JSON form of an entry. The usual case is a single string, which keeps the state small.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredEntry {
+    Equal(Fingerprint),
+    Full { nacos: Option<Fingerprint>, quorate: Option<Fingerprint>, pending: Option<PendingWrite> },
+}
+
+impl From<StoredEntry> for Entry {
+    fn from(stored: StoredEntry) -> Self {
+        match stored {
+            StoredEntry::Equal(value) => Self { agreed: Pair::both(Some(value)), pending: None },
+            StoredEntry::Full { nacos, quorate, pending } => {
+                Self { agreed: Pair { nacos, quorate }, pending }
+            }
+        }
+    }
+}
+
+impl From<Entry> for StoredEntry {
+    fn from(Entry { agreed: Pair { nacos, quorate }, pending }: Entry) -> Self {
+        match (nacos, quorate, pending) {
+            (Some(nacos), Some(quorate), None) if nacos == quorate => Self::Equal(nacos),
+            (nacos, quorate, pending) => Self::Full { nacos, quorate, pending },
+        }
+    }
+}
+
+/// The JSON form of the state.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Document {
+    version: Option<u32>,
+    from: Option<String>,
+    follower: Option<String>,
+    upgraded: bool,
+    unlisted_namespaces: BTreeSet<String>,
+    items: Vec<(Key, Entry)>,
+}
+
+/// The state without the baseline.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Header {
+    /// The `--from` value of the last `follow`.
+    pub(super) from: Option<String>,
+    /// The random ID of the `follow` process that owns the sync.
+    pub(super) follower: Option<String>,
+    /// True if the migration began with Quorate 0.2. Applications may then have changed either side since
+    /// an agreement that was never recorded.
+    pub(super) is_upgraded: bool,
+    /// Namespaces that hold data but were never created in Nacos.
+    pub(super) unlisted_namespaces: BTreeSet<String>,
+}
+
+/// Why a `follow` process no longer owns the sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Ownership {
+    #[error("the migration was finished")]
+    Finished,
+    #[error("another `quorate migrate follow` has taken over")]
+    Replaced,
+}
+
+/// The state as last read, plus the changes that are not saved yet.
+#[derive(Default)]
+pub(super) struct Baseline {
+    /// The MD5 of the stored state, or `None` if there is none.
+    md5: Option<String>,
+    header: Header,
+    entries: BTreeMap<Key, Entry>,
+    /// The stored value of each entry that has been changed.
+    unsaved: BTreeMap<Key, Entry>,
+    unsaved_namespaces: BTreeSet<String>,
+    /// The `from` and `follower` values that the next save writes.
+    claim: Option<(String, String)>,
+    /// The ID of this process, once it owns the sync.
+    owner: Option<String>,
+}
+
+impl Baseline {
+    pub(super) async fn load(quorate: &Nacos) -> Result<Self> {
+        let mut baseline = Self::default();
+        baseline.refresh(quorate).await?;
+        Ok(baseline)
+    }
+
+    pub(super) const fn exists(&self) -> bool {
+        self.md5.is_some()
+    }
+
+    pub(super) const fn header(&self) -> &Header {
+        &self.header
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&Key, &Entry)> {
+        self.entries.iter()
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Entry {
+        self.entries.get(key).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set(&mut self, key: &Key, entry: Entry) {
+        let old = if entry == Entry::default() {
+            self.entries.remove(key)
+        } else {
+            self.entries.insert(key.clone(), entry)
+        };
+        let stored = self.unsaved.remove(key).or(old).unwrap_or_default();
+        if stored != self.get(key) {
+            self.unsaved.insert(key.clone(), stored);
+        }
+    }
+
+    /// Records an agreement.
+    pub(super) fn agree(&mut self, key: &Key, agreed: Pair<Option<Fingerprint>>) {
+        self.set(key, Entry { agreed, pending: None });
+    }
+
+    /// Remembers a namespace that no list returns, so that later runs include it.
+    pub(super) fn add_unlisted_namespace(&mut self, id: &str) {
+        if self.header.unlisted_namespaces.insert(id.to_owned()) {
+            self.unsaved_namespaces.insert(id.to_owned());
+        }
+    }
+
+    /// Makes this process the owner of the sync. From then on, `refresh` and `save` fail with
+    /// [`Ownership`] when the migration is finished or another process claims it.
+    pub(super) async fn claim(&mut self, quorate: &Nacos, from: &str, id: String) -> Result<()> {
+        self.claim = Some((from.to_owned(), id.clone()));
+        self.save(quorate).await?;
+        self.owner = Some(id);
+        Ok(())
+    }
+
+    /// Reads the stored state and reapplies the unsaved changes. Another writer's change to the same entry wins.
+    pub(super) async fn refresh(&mut self, quorate: &Nacos) -> Result<()> {
+        let live =
+            quorate.config(&state_name()).await.context("cannot read the migration state")?;
+        if live.md5() == self.md5 {
+            return Ok(());
+        }
+        let (header, entries) = live.content().map(parse).transpose()?.unwrap_or_default();
+        if self.owner.is_some() && header.follower != self.owner {
+            bail!(if header.follower.is_some() {
+                Ownership::Replaced
+            } else {
+                Ownership::Finished
+            });
+        }
+        let mut ours = std::mem::replace(&mut self.entries, entries);
+        (self.md5, self.header) = (live.md5(), header);
+        self.header.unlisted_namespaces.extend(self.unsaved_namespaces.iter().cloned());
+        for (key, stored) in std::mem::take(&mut self.unsaved) {
+            if self.get(&key) == stored {
+                self.set(&key, ours.remove(&key).unwrap_or_default());
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the unsaved changes, if there are any.
+    pub(super) async fn save(&mut self, quorate: &Nacos) -> Result<()> {
+        for _ in 0..MAX_SAVE_ATTEMPTS {
+            if self.unsaved.is_empty() && self.unsaved_namespaces.is_empty() && self.claim.is_none()
+            {
+                return Ok(());
+            }
+            if let Some((from, id)) = self.claim.clone() {
+                (self.header.from, self.header.follower) = (Some(from), Some(id));
+            }
+            let text = self.serialize()?;
+            let metadata = About { content_type: Some("json".to_owned()), ..About::default() };
+            let stored =
+                Live::new(self.md5.as_ref().map_or(Value::Null, |md5| json!({"md5": md5})));
+            match quorate.publish(&state_name(), &text, &metadata, &stored).await {
+                Ok(()) => {
+                    self.md5 = Some(Md5::of(text.as_bytes()).to_string());
+                    self.unsaved.clear();
+                    self.unsaved_namespaces.clear();
+                    self.claim = None;
+                    return Ok(());
+                }
+                Err(error) if error.status() == Some(409) => self.refresh(quorate).await?,
+                Err(error) => {
+                    let context = format!("cannot save the migration state in {}", state_name());
+                    return Err(anyhow::Error::new(error).context(context));
+                }
+            }
+        }
+        bail!("cannot save the migration state: another process keeps changing {}", state_name())
+    }
+
+    fn serialize(&self) -> Result<String> {
+        let Header { from, follower, is_upgraded, unlisted_namespaces } = self.header.clone();
+        let items = self.entries.clone().into_iter().collect();
+        let (version, upgraded) = (Some(VERSION), is_upgraded);
+        let document = Document { version, from, follower, upgraded, unlisted_namespaces, items };
+        Ok(serde_json::to_string(&document)?)
+    }
+}
+
+fn parse(text: &str) -> Result<(Header, BTreeMap<Key, Entry>)> {
+    let invalid = || {
+        format!(
+            "{} is not a migration state that this release can read; restore it from its history, or delete it \
+             to start without a baseline",
+            state_name()
+        )
+    };
+    let Document { version, from, follower, upgraded, unlisted_namespaces, items } =
+        serde_json::from_str(text).with_context(invalid)?;
+    if version.is_some_and(|version| version != VERSION) {
+        bail!(invalid());
+    }
+    let is_upgraded = upgraded || version.is_none();
+    Ok((Header { from, follower, is_upgraded, unlisted_namespaces }, items.into_iter().collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_of_previous_release_has_no_baseline() {
+        let text = r#"{"from":"http://a:1","namespaces":[],"follower":"x","detailsSeen":true,
+            "equalAt":1797992251057,"unsettled":{"public/G/a":0}}"#;
+        let (header, entries) = parse(text).unwrap();
+        assert!(header.is_upgraded && entries.is_empty());
+    }
+
+    #[test]
+    fn unreadable_state_is_an_error() {
+        for text in ["not JSON", r#"{"version":2}"#, r#"{"version":1,"items":[[["lock"],"a:b"]]}"#]
+        {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Copies configs, with their earlier versions, in batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_core::content::Md5;
+use serde_json::{Value, json};
+
+use super::{Copier, deleted_in_quorate};
+use crate::administer::data::{About, Live, Name, check_content, has, is_same, parts, publish};
+use crate::administer::migrate::CONCURRENCY;
+use crate::administer::migrate::inventory::{Inventory, SourceConfig};
+use crate::administer::migrate::item::{Fingerprint, Key};
+use crate::administer::migrate::progress::Progress;
+use crate::administer::migrate::report::Tally;
+use crate::administer::nacos::ApiError;
+
+/// Configs whose earlier versions are written together.
+const HISTORY_BATCH: usize = 200;
+
+/// The reason for each config that Quorate rejected.
+type Rejections<'a> = BTreeMap<&'a Name, String>;
+
+/// A config to write.
+struct Planned<'a> {
+    name: &'a Name,
+    source: &'a SourceConfig,
+    /// The config to overwrite, or `None` if it is new.
+    replaced: Option<Live>,
+}
+
+impl Copier<'_> {
+    pub(super) async fn configs(&mut self, source: &Inventory) -> Result<Tally> {
+        let mut tally = Tally { found: source.configs.len(), ..Tally::default() };
+        let mut rows = self.catalog(source).await?;
+        let (mut planned, mut agreed) = (Vec::new(), Vec::new());
+        for (name, config) in &source.configs {
+            if let Err(reason) = check_content(name, &config.content) {
+                tally.refused.push(reason);
+                continue;
+            }
+            let Some(row) = rows.get(name) else {
+                if self.keeps_deleted(&Key::Config(name.clone())) {
+                    tally.different.push(deleted_in_quorate(name));
+                } else {
+                    planned.push(Planned { name, source: config, replaced: None });
+                }
+                continue;
+            };
+            if has(row, &config.content, &config.metadata) {
+                agreed.push((name, config));
+                continue;
+            }
+            let live = self.quorate.config(name).await?;
+            if is_same(&config.content, &config.metadata, &live) {
+                agreed.push((name, config));
+            } else if self.replaces || self.was_interrupted(name, config, &live).await? {
+                planned.push(Planned { name, source: config, replaced: Some(live) });
+            } else {
+                tally.different.push(name.to_string());
+            }
+        }
+        tally.same = agreed.len();
+        let rejections = if self.is_dry_run {
+            self.dry_run(&planned).await?
+        } else {
+            self.write(&planned).await?
+        };
+        for Planned { name, source, .. } in &planned {
+            match rejections.get(name) {
+                Some(reason) => tally.refused.push(format!("{name}: {reason}")),
+                None => {
+                    tally.add_copied(name.to_string());
+                    agreed.push((name, source));
+                }
+            }
+        }
+        if !self.is_dry_run && !planned.is_empty() {
+            rows = self.catalog(source).await?;
+        }
+        for (name, config) in agreed {
+            let nacos = config.fingerprint();
+            // Other content is a change made since the copy, so it is not part of the baseline.
+            let stored = rows.get(name).map(row_fingerprint);
+            let stored = stored.filter(|stored| stored.content_md5() == nacos.content_md5());
+            self.record(&Key::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
+        }
+        Ok(tally)
+    }
+
+    /// Lists Quorate's configs in the namespaces of the source.
+    async fn catalog(&self, source: &Inventory) -> Result<BTreeMap<Name, Value>> {
+        let namespaces: BTreeSet<_> = source.configs.keys().map(|name| &name.namespace).collect();
+        let mut rows = BTreeMap::new();
+        for namespace in namespaces {
+            match self.quorate.catalog(namespace).await {
+                // Quorate rejects the namespace ID. Each of its configs is reported when it is written.
+                Err(error) if error.status() == Some(400) => {}
+                listed => rows.extend(listed?),
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Returns true if all that Quorate ever had of a config is a prefix of its earlier versions.
+    async fn was_interrupted(
+        &self,
+        name: &Name,
+        source: &SourceConfig,
+        live: &Live,
+    ) -> Result<bool> {
+        match source.versions.iter().position(|it| live.content() == Some(it)) {
+            Some(at) => Ok(usize::try_from(self.quorate.history_len(name).await?) == Ok(at + 1)),
+            None => Ok(false),
+        }
+    }
+
+    /// Asks Quorate which configs it would reject. That depends on its settings and validation rules.
+    async fn dry_run<'a>(&self, planned: &[Planned<'a>]) -> Result<Rejections<'a>> {
+        let checks = planned.iter().map(|Planned { name, source, .. }| async move {
+            let reason = self.quorate.rejection(name, &source.content, &source.metadata).await?;
+            Ok::<_, ApiError>(reason.map(|reason| (*name, reason)))
+        });
+        let checked: Vec<_> = stream::iter(checks).buffered(CONCURRENCY).try_collect().await?;
+        Ok(checked.into_iter().flatten().collect())
+    }
+
+    async fn write<'a>(&self, planned: &[Planned<'a>]) -> Result<Rejections<'a>> {
+        let progress = Progress::new("copying configurations", planned.len());
+        let (with_history, plain): (Vec<_>, Vec<_>) =
+            planned.iter().partition(|it| it.replaced.is_none() && !it.source.versions.is_empty());
+        let absent = Live::new(Value::Null);
+        let changes = plain.iter().map(|it| {
+            let replaced = it.replaced.as_ref().unwrap_or(&absent);
+            (it.name, publish(it.name, &it.source.content, &it.source.metadata, replaced))
+        });
+        let mut rejections = self.apply(changes.collect(), Some(&progress)).await?;
+        for batch in with_history.chunks(HISTORY_BATCH) {
+            let mut interrupted = Rejections::new();
+            for step in 0.. {
+                let remaining = batch.iter().filter(|it| !interrupted.contains_key(it.name));
+                let changes: Vec<_> = remaining
+                    .filter_map(|it| Some((it.name, version_change(it.name, it.source, step)?)))
+                    .collect();
+                if changes.is_empty() {
+                    break;
+                }
+                interrupted.extend(self.apply(changes, None).await?);
+            }
+            // If Quorate rejects an earlier version, the current one is still copied.
+            let mut changes = Vec::new();
+            for it in batch.iter().filter(|it| interrupted.contains_key(it.name)) {
+                let live = self.quorate.config(it.name).await;
+                let is_ours =
+                    |live: &Live| it.source.versions.iter().any(|it| live.content() == Some(it));
+                let live = live.ok().filter(is_ours);
+                let replaced = live.as_ref().unwrap_or(&absent);
+                changes.push((
+                    it.name,
+                    publish(it.name, &it.source.content, &it.source.metadata, replaced),
+                ));
+            }
+            rejections.extend(self.apply(changes, None).await?);
+            progress.steps(batch.len());
+        }
+        Ok(rejections)
+    }
+
+    /// Applies changes in batches. A rejected change does not prevent the others.
+    async fn apply<'a>(
+        &self,
+        changes: Vec<(&'a Name, Value)>,
+        progress: Option<&Progress>,
+    ) -> Result<Rejections<'a>> {
+        let (names, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
+        let (mut names, mut rejections) = (names.into_iter(), Rejections::new());
+        for part in parts(&changes, false) {
+            let mut names: Vec<_> = names.by_ref().take(part.len()).collect();
+            let mut remaining = part.to_vec();
+            while !remaining.is_empty()
+                && let Some((index, error)) = self.quorate.apply(&remaining).await?
+            {
+                remaining.remove(index);
+                rejections.insert(names.remove(index), error.reason());
+            }
+            if let Some(progress) = progress {
+                progress.steps(part.len());
+            }
+        }
+        Ok(rejections)
+    }
+}
+
+fn row_fingerprint(row: &Value) -> Fingerprint {
+    let field = |key| row.get(key).and_then(Value::as_str);
+    let metadata = ["type", "description", "tags", "app"].map(field);
+    Fingerprint::from_metadata(field("md5").unwrap_or_default(), metadata)
+}
+
+/// Returns write number `step` for a new config: first its earlier versions, then the current one.
+fn version_change(name: &Name, source: &SourceConfig, step: usize) -> Option<Value> {
+    let SourceConfig { content, metadata, versions } = source;
+    let previous = match step.checked_sub(1) {
+        None => Live::new(Value::Null),
+        Some(at) => Live::new(json!({"md5": Md5::of(versions.get(at)?.as_bytes()).to_string()})),
+    };
+    Some(match versions.get(step) {
+        Some(version) => {
+            let content_type = metadata.content_type.clone();
+            publish(name, version, &About { content_type, ..About::default() }, &previous)
+        }
+        None => publish(name, content, metadata, &previous),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::administer::show::text;
+
+    #[test]
+    fn versions_are_written_oldest_first_with_compare_and_set() {
+        let name = Name::new("public", "G", "a");
+        let versions = ["1", "2"].map(str::to_owned).to_vec();
+        let source = SourceConfig { content: "3".to_owned(), versions, ..SourceConfig::default() };
+        let steps: Vec<_> = (0..).map_while(|step| version_change(&name, &source, step)).collect();
+        let field =
+            |key: &str| steps.iter().map(|it| text(&it["publish"][key])).collect::<Vec<_>>();
+        assert_eq!(field("content"), ["1", "2", "3"]);
+        assert_eq!(field("only"), ["new", "-", "-"]);
+        let md5 = |text: &str| Md5::of(text.as_bytes()).to_string();
+        assert_eq!(field("expectedMd5"), ["-".to_owned(), md5("1"), md5("2")]);
+    }
+}

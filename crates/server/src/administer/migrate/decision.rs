@@ -1,0 +1,130 @@
+//! The three-way sync decision, shared by configs, beta releases, persistent instances and namespaces.
+//!
+//! It compares each side with the baseline, the state at the last agreement. It never uses a timestamp.
+
+use super::sides::{Pair, Side};
+
+/// A side that lost more items than this, and more than a tenth of them, may have been reset.
+const MAX_TRUSTED_LOSSES: usize = 10;
+
+/// What to do with an item that changed on both sides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConflictPolicy {
+    Nacos,
+    Quorate,
+    Skip,
+}
+
+/// The action for one item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// The sides agree. Their state becomes the baseline.
+    InSync,
+    /// Only this side changed. Its state, which may be a deletion, is applied to the other side.
+    Propagate(Side),
+    /// Both sides changed. The state of the winner, if there is one, is applied to the other side.
+    Conflict { winner: Option<Side> },
+}
+
+/// Decides what to do with an item. `None` means that the item does not exist.
+///
+/// The baseline has a value per side, because a side may not store exactly what it was sent. An item
+/// without a baseline has `None` for both sides. A missing item is then unchanged, so nothing is deleted.
+pub(super) fn decide<T: PartialEq>(
+    current: &Pair<Option<T>>,
+    baseline: &Pair<Option<T>>,
+    policy: ConflictPolicy,
+) -> Decision {
+    if current.nacos == current.quorate {
+        return Decision::InSync;
+    }
+    let changed = |side: Side| current[side] != baseline[side];
+    // Nacos applies writes to instances asynchronously, so one may appear after it was recorded.
+    let caught_up = |side: Side| current[side] == baseline[side.other()];
+    match (changed(Side::Nacos), changed(Side::Quorate)) {
+        (false, false) => Decision::InSync,
+        (true, false) => Decision::Propagate(Side::Nacos),
+        (false, true) => Decision::Propagate(Side::Quorate),
+        (true, true) if caught_up(Side::Nacos) && !caught_up(Side::Quorate) => {
+            Decision::Propagate(Side::Quorate)
+        }
+        (true, true) => Decision::Conflict {
+            winner: match policy {
+                ConflictPolicy::Nacos => Some(Side::Nacos),
+                ConflictPolicy::Quorate => Some(Side::Quorate),
+                ConflictPolicy::Skip => None,
+            },
+        },
+    }
+}
+
+/// Returns true if losing `lost` of `total` items suggests a reset cluster rather than deletions.
+pub(super) fn is_mass_deletion(lost: usize, total: usize) -> bool {
+    lost > MAX_TRUSTED_LOSSES.max(total / 10) || (total > 1 && lost == total)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads the Nacos and the Quorate value from two characters; `-` is absent.
+    fn pair(text: &str) -> Pair<Option<char>> {
+        let mut values = text.chars().map(|value| (value != '-').then_some(value));
+        Pair { nacos: values.next().unwrap(), quorate: values.next().unwrap() }
+    }
+
+    #[test]
+    fn decide_propagates_the_changed_side() {
+        let (nacos, quorate) =
+            (Decision::Propagate(Side::Nacos), Decision::Propagate(Side::Quorate));
+        let conflict = Decision::Conflict { winner: None };
+        for (baseline, current, expected) in [
+            ("aa", "aa", Decision::InSync),
+            ("aa", "bb", Decision::InSync),
+            ("aa", "--", Decision::InSync),
+            ("ab", "ab", Decision::InSync),
+            ("aa", "ba", nacos),
+            ("aa", "-a", nacos),
+            ("--", "a-", nacos),
+            ("ab", "cb", nacos),
+            ("aa", "ab", quorate),
+            ("aa", "a-", quorate),
+            ("--", "-a", quorate),
+            ("-a", "ab", quorate),
+            ("aa", "bc", conflict),
+            ("aa", "b-", conflict),
+            ("aa", "-b", conflict),
+            ("--", "ab", conflict),
+        ] {
+            let decision = decide(&pair(current), &pair(baseline), ConflictPolicy::Skip);
+            assert_eq!(decision, expected, "{baseline} to {current}");
+        }
+    }
+
+    #[test]
+    fn decide_never_deletes_without_baseline() {
+        for policy in [ConflictPolicy::Nacos, ConflictPolicy::Quorate, ConflictPolicy::Skip] {
+            assert_eq!(decide(&pair("a-"), &pair("--"), policy), Decision::Propagate(Side::Nacos));
+            assert_eq!(
+                decide(&pair("-a"), &pair("--"), policy),
+                Decision::Propagate(Side::Quorate)
+            );
+        }
+    }
+
+    #[test]
+    fn mass_deletion_means_all_or_many() {
+        for (lost, total, expected) in [
+            (0, 0, false),
+            (1, 1, false),
+            (1, 2, false),
+            (2, 2, true),
+            (10, 11, false),
+            (11, 12, true),
+            (100, 1000, false),
+            (101, 1000, true),
+        ] {
+            assert_eq!(is_mass_deletion(lost, total), expected, "{lost} of {total}");
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The log of `migrate follow`: one line per event, with a timestamp, a level, a message and fields.
+
+use std::fmt::Display;
+use std::io::Write as _;
+
+use crate::administer::show::harmless;
+use crate::clock::unix_ms;
+use crate::text::date::iso8601;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Level {
+    Info,
+    Warn,
+    Error,
+}
+
+/// A log line without its timestamp.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Event {
+    pub(super) level: Level,
+    pub(super) text: String,
+}
+
+impl Event {
+    pub(super) fn info(message: impl Into<String>) -> Self {
+        Self { level: Level::Info, text: message.into() }
+    }
+
+    pub(super) fn warn(message: impl Into<String>) -> Self {
+        Self { level: Level::Warn, text: message.into() }
+    }
+
+    pub(super) fn error(message: impl Into<String>) -> Self {
+        Self { level: Level::Error, text: message.into() }
+    }
+
+    /// Appends a field.
+    pub(super) fn with(mut self, name: &str, value: impl Display) -> Self {
+        let value = format!("{value:#}").replace('\n', "\\n").replace('"', "\\\"");
+        let quote = if value.contains(' ') { "\"" } else { "" };
+        self.text.push_str(&format!(" {name}={quote}{value}{quote}"));
+        self
+    }
+}
+
+/// Prints errors to standard error and other events to standard output.
+pub(super) fn print(event: &Event) {
+    let line = |level| format!("{} {level} {}\n", iso8601(unix_ms()), harmless(&event.text));
+    // A closed pipe must not stop the sync.
+    drop(match event.level {
+        Level::Info => std::io::stdout().write_all(line("INFO").as_bytes()),
+        Level::Warn => std::io::stdout().write_all(line("WARN").as_bytes()),
+        Level::Error => std::io::stderr().write_all(line("ERROR").as_bytes()),
+    });
+}

@@ -1,0 +1,354 @@
+//! Applies the three-way decision to items and keeps the baseline correct across crashes.
+//!
+//! A batch has five steps: read both sides, decide, save the intended writes, write, and save the new
+//! baseline. Decisions use only reads of single items, never a list, so an incomplete list cannot cause a
+//! deletion.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use futures_util::{StreamExt, stream};
+
+use super::CONCURRENCY;
+use super::baseline::{Baseline, Entry, PendingWrite};
+use super::decision::{ConflictPolicy, Decision, decide};
+use super::item::{Fingerprint, Item, Key, Kind};
+use super::log::Event;
+use super::sides::{Pair, Side};
+use crate::administer::nacos::{ApiError, Nacos};
+
+/// Items per batch. A batch with writes saves the state twice.
+const BATCH_ITEMS: usize = 100;
+/// An item that cannot be synced is retried after 1, 2, 4 and up to this many passes.
+const MAX_DEFERRED_PASSES: u64 = 16;
+/// Nacos shows a write to an instance after about 500 ms. These bound the wait for it.
+const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
+const MAX_READ_BACKS: usize = 30;
+
+type Fingerprints = Pair<Option<Fingerprint>>;
+
+/// An item that may need syncing, with the digests that the lists show for it.
+pub(super) type Candidates = BTreeMap<Key, Pair<Option<String>>>;
+
+/// How `follow` treats differences.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SyncOptions {
+    /// `None` if `--on-conflict` was not given.
+    pub(crate) on_conflict: Option<ConflictPolicy>,
+    /// Never write configs, beta releases or namespaces to Nacos.
+    pub(crate) is_one_way: bool,
+    /// Disables the guard against mass deletion.
+    pub(crate) trusts_losses: bool,
+}
+
+impl SyncOptions {
+    /// Instances are always synced both ways, because consumers on Nacos must find providers on Quorate.
+    pub(super) fn may_write(self, target: Side, kind: Kind) -> bool {
+        !self.is_one_way || target == Side::Quorate || kind == Kind::Instance
+    }
+}
+
+/// An item that could not be synced or is deliberately left different.
+struct Deferred {
+    /// The item is retried at once when the lists show something else.
+    listed: Pair<Option<String>>,
+    delay: u64,
+    retry_at_pass: u64,
+    /// The last event, which is not logged again.
+    event: Event,
+}
+
+/// A write that was decided.
+struct Write {
+    /// The baseline of the item, with the write recorded as pending.
+    entry: Entry,
+    source: Side,
+    items: Pair<Option<Item>>,
+    is_conflict: bool,
+}
+
+/// The decision for one item.
+enum Step {
+    Agree(Fingerprints),
+    /// The sides stay different, and the baseline is this one.
+    Hold(Fingerprints, Event),
+    Write(Box<Write>),
+}
+
+/// Syncs items between the two clusters.
+pub(super) struct Syncer<'a> {
+    pub(super) servers: Pair<&'a Nacos>,
+    pub(super) baseline: Baseline,
+    pub(super) options: SyncOptions,
+    pub(super) log: &'a dyn Fn(&Event),
+    /// The number of the current pass.
+    pub(super) pass: u64,
+    deferred: BTreeMap<Key, Deferred>,
+}
+
+fn fingerprint(item: Option<&Item>) -> Option<Fingerprint> {
+    item.map(Item::fingerprint)
+}
+
+fn content_md5(value: Option<&Fingerprint>) -> Option<&str> {
+    value.map(Fingerprint::content_md5)
+}
+
+fn is_outage(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(ApiError::is_outage)
+}
+
+impl<'a> Syncer<'a> {
+    pub(super) fn new(
+        servers: Pair<&'a Nacos>,
+        baseline: Baseline,
+        options: SyncOptions,
+        log: &'a dyn Fn(&Event),
+    ) -> Self {
+        Self { servers, baseline, options, log, pass: 0, deferred: BTreeMap::new() }
+    }
+
+    /// Syncs the candidates. A failure of one item is logged and does not affect the others.
+    ///
+    /// # Errors
+    /// A cluster is unreachable, or the state cannot be saved.
+    pub(super) async fn sync(&mut self, candidates: &Candidates) -> Result<()> {
+        let is_due = |(key, listed): &(&Key, &Pair<Option<String>>)| {
+            let deferred = self.deferred.get(*key);
+            deferred.is_none_or(|it| it.retry_at_pass <= self.pass || it.listed != **listed)
+        };
+        let due: Vec<_> = candidates.iter().filter(is_due).map(|(key, _)| key).collect();
+        for batch in due.chunks(BATCH_ITEMS) {
+            let writes = self.decide_batch(batch, candidates).await?;
+            if !writes.is_empty() {
+                self.baseline.save(self.servers.quorate).await?;
+                self.write_batch(writes, candidates).await?;
+            }
+        }
+        self.baseline.save(self.servers.quorate).await
+    }
+
+    async fn decide_batch<'k>(
+        &mut self,
+        batch: &[&'k Key],
+        candidates: &Candidates,
+    ) -> Result<Vec<(&'k Key, Box<Write>)>> {
+        let mut steps = Vec::new();
+        let this = &*self;
+        let reads = batch.iter().map(|key| async move { (*key, this.next_step(key).await) });
+        let mut reads = stream::iter(reads).buffered(CONCURRENCY / 2);
+        while let Some((key, step)) = reads.next().await {
+            match step {
+                Err(error) if error.is_outage() => return Err(error.into()),
+                step => steps.push((key, step)),
+            }
+        }
+        drop(reads);
+        let mut writes = Vec::new();
+        for (key, step) in steps {
+            match step {
+                Ok(Step::Agree(agreed)) => {
+                    self.deferred.remove(key);
+                    self.baseline.agree(key, agreed);
+                }
+                Ok(Step::Hold(agreed, event)) => {
+                    self.baseline.agree(key, agreed);
+                    self.defer(key, candidates, event);
+                }
+                Ok(Step::Write(write)) => {
+                    self.baseline.set(key, write.entry.clone());
+                    writes.push((key, write));
+                }
+                Err(error) => self.defer(key, candidates, failure(key, &error.into())),
+            }
+        }
+        Ok(writes)
+    }
+
+    async fn write_batch(
+        &mut self,
+        mut writes: Vec<(&Key, Box<Write>)>,
+        candidates: &Candidates,
+    ) -> Result<()> {
+        // If `copy` changed an entry in the meantime, the write was not recorded and must be decided again.
+        writes.retain(|(key, write)| self.baseline.get(key) == write.entry);
+        let servers = self.servers;
+        let sent = writes
+            .iter()
+            .map(|(key, write)| async move { (*key, write, send(servers, key, write).await) });
+        let mut sent = stream::iter(sent).buffer_unordered(CONCURRENCY);
+        let mut outage = None;
+        while let Some((key, write, result)) = sent.next().await {
+            match result {
+                Ok(Some(agreed)) => {
+                    self.deferred.remove(key);
+                    self.log_write(key, write, &agreed);
+                    self.baseline.agree(key, agreed);
+                }
+                Ok(None) => self.baseline.agree(key, write.entry.agreed.clone()),
+                // After an error the outcome may be unknown, so the write stays pending.
+                Err(error) if is_outage(&error) => {
+                    outage = Some(error);
+                    break;
+                }
+                Err(error) => self.defer(key, candidates, failure(key, &error)),
+            }
+        }
+        self.baseline.save(servers.quorate).await?;
+        outage.map_or(Ok(()), Err)
+    }
+
+    /// Reads both sides of an item and decides what to do.
+    async fn next_step(&self, key: &Key) -> Result<Step, ApiError> {
+        let items = self.servers.try_map(|server| Item::read(server, key)).await?;
+        let current = items.map(|item| fingerprint(item.as_ref()));
+        let Entry { mut agreed, pending } = self.baseline.get(key);
+        if let Some(pending) = pending
+            && current.nacos != current.quorate
+            && self.was_applied(key, &pending, current[pending.target].as_ref()).await?
+        {
+            agreed = Pair::both(pending.value);
+        }
+        let is_unknown = self.baseline.header().is_upgraded && agreed == Pair::default();
+        let default = if is_unknown { ConflictPolicy::Skip } else { ConflictPolicy::Nacos };
+        let policy = self.options.on_conflict.unwrap_or(default);
+        let (source, is_conflict) = match decide(&current, &agreed, policy) {
+            Decision::InSync => return Ok(Step::Agree(current)),
+            Decision::Propagate(source) => (source, false),
+            Decision::Conflict { winner: Some(source) } => (source, true),
+            Decision::Conflict { winner: None } => {
+                let action =
+                    "make both sides equal, or restart with --on-conflict nacos or quorate";
+                let event = conflict(key).with("resolution", "skipped").with("action", action);
+                return Ok(Step::Hold(agreed, event));
+            }
+        };
+        let target = source.other();
+        if !self.options.may_write(target, key.kind()) {
+            let event = if is_conflict {
+                conflict(key).with("resolution", "kept both versions because of --one-way")
+            } else {
+                Event::info("changed in Quorate; not written to Nacos because of --one-way")
+                    .with("item", key)
+            };
+            return Ok(Step::Hold(agreed, event));
+        }
+        let value = current[source].clone();
+        let changes_content = content_md5(value.as_ref()) != content_md5(current[target].as_ref());
+        let last_record_id = if let Key::Config(name) = key
+            && changes_content
+        {
+            // The history only helps recovery after a crash. The sync works without it.
+            self.servers[target].last_record_id(name).await.ok()
+        } else {
+            None
+        };
+        let entry = Entry { agreed, pending: Some(PendingWrite { target, value, last_record_id }) };
+        Ok(Step::Write(Box::new(Write { entry, source, items, is_conflict })))
+    }
+
+    /// Returns true if there is evidence that a pending write reached its target, which now has `current`.
+    async fn was_applied(
+        &self,
+        key: &Key,
+        pending: &PendingWrite,
+        current: Option<&Fingerprint>,
+    ) -> Result<bool, ApiError> {
+        if current == pending.value.as_ref() {
+            return Ok(true);
+        }
+        let (Key::Config(name), Some(after)) = (key, pending.last_record_id) else {
+            return Ok(false);
+        };
+        let md5 = content_md5(pending.value.as_ref());
+        Ok(content_md5(current) == md5
+            || self.servers[pending.target].history_shows(name, after, md5).await?)
+    }
+
+    fn defer(&mut self, key: &Key, candidates: &Candidates, event: Event) {
+        let listed = candidates.get(key).cloned().unwrap_or_default();
+        let previous = self.deferred.remove(key).filter(|it| it.listed == listed);
+        if previous.as_ref().is_none_or(|it| it.event != event) {
+            (self.log)(&event);
+        }
+        let delay = previous.map_or(1, |it| (it.delay * 2).min(MAX_DEFERRED_PASSES));
+        let deferred = Deferred { listed, delay, retry_at_pass: self.pass + delay, event };
+        self.deferred.insert(key.clone(), deferred);
+    }
+
+    /// Returns the items that wait for a retry.
+    pub(super) fn deferred_keys(&self) -> impl Iterator<Item = &Key> {
+        self.deferred.keys()
+    }
+
+    fn log_write(&self, key: &Key, write: &Write, agreed: &Fingerprints) {
+        let (source, target) = (write.source, write.source.other());
+        let replaced = write.items[target].as_ref();
+        if write.is_conflict {
+            let event = conflict(key).with("winner", source);
+            (self.log)(&match replaced.map(Item::attributes) {
+                Some(Some(attributes)) => event.with("replaced", attributes),
+                Some(None) => event.with("replaced", format!("kept in the history of {target}")),
+                None => event.with("replaced", format!("a deletion in {target}")),
+            });
+        }
+        let verb = match (replaced, &write.items[source]) {
+            (_, None) => "deleted",
+            (None, Some(_)) => "created",
+            (Some(_), Some(_)) => "updated",
+        };
+        (self.log)(
+            &Event::info(format!("{verb} in {target}")).with("item", key).with("from", source),
+        );
+        if agreed.nacos != agreed.quorate {
+            let message = format!("{target} accepted the write but shows different attributes");
+            (self.log)(&Event::warn(message).with("item", key));
+        }
+    }
+}
+
+fn conflict(key: &Key) -> Event {
+    Event::warn("CONFLICT: changed in both Nacos and Quorate").with("item", key)
+}
+
+fn failure(key: &Key, error: &anyhow::Error) -> Event {
+    Event::error("cannot sync item; will retry").with("item", key).with("error", error)
+}
+
+/// Sends a write and returns the new baseline, or `None` if the item changed after the decision.
+async fn send(servers: Pair<&Nacos>, key: &Key, write: &Write) -> Result<Option<Fingerprints>> {
+    let (source, target) = (write.source, write.source.other());
+    let (new, old) = (write.items[source].as_ref(), write.items[target].as_ref());
+    let (written, replaced) = (fingerprint(new), fingerprint(old));
+    let read = async |side: Side| {
+        Ok::<_, ApiError>(fingerprint(Item::read(servers[side], key).await?.as_ref()))
+    };
+    // Confirm a deletion with a second read. Read the target last: most writes cannot be conditional.
+    if (new.is_none() && read(source).await?.is_some()) || read(target).await? != replaced {
+        return Ok(None);
+    }
+    Item::write(servers[target], key, old, new).await?;
+
+    let is_async = key.kind() == Kind::Instance;
+    let mut agreed = Pair::both(written.clone());
+    if written.is_none() && !is_async {
+        return Ok(Some(agreed));
+    }
+    let mut stored = read(target).await?;
+    for _ in 0..MAX_READ_BACKS {
+        if !is_async || stored != replaced {
+            break;
+        }
+        tokio::time::sleep(READ_BACK_PAUSE).await;
+        stored = read(target).await?;
+    }
+    // Different attributes are the target's normalization. Different content is a user's change, which the
+    // next pass must see as one.
+    if content_md5(stored.as_ref()) == content_md5(written.as_ref())
+        || (is_async && stored == replaced)
+    {
+        agreed[target] = stored;
+    }
+    Ok(Some(agreed))
+}

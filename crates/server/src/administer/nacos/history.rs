@@ -1,0 +1,147 @@
+//! Config history in the Nacos API.
+//!
+//! The record of a creation holds the new content. The record of an update or a deletion holds the
+//! content that was replaced.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
+
+use std::collections::BTreeSet;
+
+use quorate_core::content::Md5;
+use serde_json::Value;
+
+use super::{ApiError, Nacos};
+use crate::administer::data::Name;
+use crate::administer::show::text;
+
+/// Nacos returns at most this many records per page.
+const MAX_PAGE_ROWS: usize = 500;
+
+/// A row of a config's history list.
+struct Record {
+    id: u64,
+    is_deletion: bool,
+    is_gray: bool,
+    /// API v3 omits it from lists.
+    gray_name: Option<String>,
+}
+
+impl Nacos {
+    async fn history_page(&self, name: &Name, page: usize, size: usize) -> Result<Value, ApiError> {
+        let query = format!("{}&pageNo={page}&pageSize={size}", self.config_query(name));
+        let path = self.route(
+            &format!("/v3/admin/cs/history/list?{query}"),
+            &format!("/v1/cs/history?search=accurate&{query}"),
+        );
+        let page = self.get_json(&path).await?;
+        if page["pageItems"].is_array() {
+            Ok(page)
+        } else {
+            Err(self.malformed(&path, "expected a list"))
+        }
+    }
+
+    /// Returns up to `limit` records, newest first.
+    async fn records(&self, name: &Name, limit: usize) -> Result<Vec<Record>, ApiError> {
+        let size = limit.min(MAX_PAGE_ROWS);
+        let mut records = Vec::new();
+        for number in 1..=limit.div_ceil(MAX_PAGE_ROWS) {
+            let page = self.history_page(name, number, size).await?;
+            for row in page["pageItems"].as_array().into_iter().flatten() {
+                let id = text(&row["id"]).parse();
+                let id = id.map_err(|_| self.malformed("the history", "a record has no ID"))?;
+                let gray_name = row["grayName"].as_str().filter(|name| !name.is_empty());
+                records.push(Record {
+                    id,
+                    is_deletion: row["opType"].as_str().is_some_and(|op| op.trim() == "D"),
+                    is_gray: row["publishType"] == "gray" || gray_name.is_some(),
+                    gray_name: gray_name.map(str::to_owned),
+                });
+            }
+            if records.len() < number * size {
+                break;
+            }
+        }
+        records.truncate(limit);
+        Ok(records)
+    }
+
+    async fn record_field(
+        &self,
+        name: &Name,
+        id: u64,
+        key: &str,
+    ) -> Result<Option<String>, ApiError> {
+        let query = format!("{}&nid={id}", self.config_query(name));
+        let path = self
+            .route(&format!("/v3/admin/cs/history?{query}"), &format!("/v1/cs/history?{query}"));
+        Ok(self.find(&path).await?[key].as_str().map(str::to_owned))
+    }
+
+    /// Returns the number of retained history records of a config.
+    pub(in crate::administer) async fn history_len(&self, name: &Name) -> Result<u64, ApiError> {
+        Ok(self.history_page(name, 1, 1).await?["totalCount"].as_u64().unwrap_or_default())
+    }
+
+    /// Returns the ID of the newest history record of a config, or 0 if it has none.
+    pub(in crate::administer) async fn last_record_id(&self, name: &Name) -> Result<u64, ApiError> {
+        Ok(self.records(name, 1).await?.first().map_or(0, |record| record.id))
+    }
+
+    /// Returns true if the records after `after` show that the config had content with this MD5, or,
+    /// for `None`, that it was deleted.
+    pub(in crate::administer) async fn history_shows(
+        &self,
+        name: &Name,
+        after: u64,
+        md5: Option<&str>,
+    ) -> Result<bool, ApiError> {
+        let records = self.records(name, MAX_PAGE_ROWS).await?;
+        for record in records.iter().rev().filter(|it| it.id > after && !it.is_gray) {
+            let is_match = match md5 {
+                None => record.is_deletion,
+                Some(md5) => {
+                    let content = self.record_field(name, record.id, "content").await?;
+                    content.is_some_and(|content| Md5::of(content.as_bytes()).to_string() == md5)
+                }
+            };
+            if is_match {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the contents in the newest `limit` history records, oldest first.
+    pub(in crate::administer) async fn versions(
+        &self,
+        name: &Name,
+        limit: usize,
+    ) -> Result<Vec<String>, ApiError> {
+        let mut versions = Vec::new();
+        for record in self.records(name, limit).await?.iter().rev().filter(|it| !it.is_gray) {
+            versions.extend(self.record_field(name, record.id, "content").await?);
+        }
+        versions.dedup();
+        Ok(versions)
+    }
+
+    /// Returns the tags that the history of a config mentions. No API lists tag releases, but Nacos 2.5
+    /// and later record them in the history.
+    pub(in crate::administer) async fn tags_in_history(
+        &self,
+        name: &Name,
+    ) -> Result<BTreeSet<String>, ApiError> {
+        let mut tags = BTreeSet::new();
+        for record in self.records(name, MAX_PAGE_ROWS).await?.into_iter().filter(|it| it.is_gray) {
+            let gray_name = match record.gray_name {
+                Some(gray_name) => Some(gray_name),
+                None => self.record_field(name, record.id, "grayName").await?,
+            };
+            tags.extend(gray_name.and_then(|it| it.strip_prefix("tag_").map(str::to_owned)));
+        }
+        Ok(tags)
+    }
+}

@@ -1,0 +1,286 @@
+//! Sends requests to one cluster: logs in, renews expired tokens and retries with backoff.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use super::{ApiError, form_body, without_query};
+use crate::access::NO_TOKEN;
+use crate::administer::client::{Answer, FORM, OutgoingRequest, Remote};
+
+/// The pause before the first retry. It doubles with each retry.
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+/// The default number of retries, which pause for 25 seconds in total.
+const MAX_RETRIES: u32 = 8;
+/// Logins per request. A new token can expire while the request is backing off.
+const MAX_LOGINS: u32 = 3;
+/// Codes in a response body that are not errors: success in API v2 and v3, success in v1, and two
+/// heartbeat results.
+const SUCCESS_CODES: [i64; 4] = [0, 200, 10200, 20404];
+/// Nacos's `RESOURCE_NOT_FOUND`, `INSTANCE_NOT_FOUND` and `SERVICE_NOT_EXIST`.
+const NOT_FOUND_CODES: [i64; 3] = [20004, 21003, 21008];
+
+/// The connection to a cluster. Tests replace it with an in-memory server.
+pub(in crate::administer) trait Transport {
+    fn send<'a>(
+        &'a self,
+        request: &'a OutgoingRequest<'a>,
+    ) -> LocalBoxFuture<'a, Result<Answer, String>>;
+
+    /// Sends `token` with all later requests.
+    fn set_token(&self, token: &str);
+}
+
+impl Transport for Remote {
+    fn send<'a>(
+        &'a self,
+        request: &'a OutgoingRequest<'a>,
+    ) -> LocalBoxFuture<'a, Result<Answer, String>> {
+        Box::pin(Self::send(self, request))
+    }
+
+    fn set_token(&self, token: &str) {
+        self.show(token);
+    }
+}
+
+/// The credentials of a Nacos user.
+pub(in crate::administer) struct Login {
+    pub(in crate::administer) user: String,
+    pub(in crate::administer) password: String,
+    /// A connection that never gets a token. Nacos checks a token in preference to the password, so
+    /// a login that carries an expired token always fails.
+    pub(in crate::administer) transport: Box<dyn Transport>,
+}
+
+/// An authenticated connection.
+pub(super) struct Session {
+    /// "Nacos" or "Quorate".
+    pub(super) server: &'static str,
+    transport: Box<dyn Transport>,
+    login: Option<Login>,
+    /// Counts successful logins, so that concurrent requests share one renewal.
+    logins: Cell<u64>,
+    renewal: Mutex<()>,
+    pub(super) max_retries: u32,
+    /// True once the address is known to be right.
+    pub(super) is_established: bool,
+}
+
+/// The fields that Nacos and Quorate use to report errors.
+#[derive(Default, Deserialize)]
+struct ErrorFields {
+    code: Option<i64>,
+    /// Set by Quorate when it rejects one change of a batch.
+    change: Option<u64>,
+}
+
+/// Whether a response body can contain an error code.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Body {
+    Json,
+    /// The content of a config, which may look like anything.
+    Content,
+}
+
+impl Session {
+    pub(super) fn new(
+        server: &'static str,
+        transport: Box<dyn Transport>,
+        login: Option<Login>,
+    ) -> Self {
+        Self {
+            server,
+            transport,
+            login,
+            logins: Cell::new(0),
+            renewal: Mutex::new(()),
+            max_retries: MAX_RETRIES,
+            is_established: false,
+        }
+    }
+
+    pub(super) const fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// Sends a request once, without retries or a new login.
+    pub(super) async fn send_once(
+        &self,
+        request: &OutgoingRequest<'_>,
+    ) -> Result<Answer, ApiError> {
+        self.transport.send(request).await.map_err(|reason| self.unreachable(&reason))
+    }
+
+    /// Sends a request. An error code inside an HTTP 200 response becomes the status of the result.
+    pub(super) async fn send(
+        &self,
+        request: &OutgoingRequest<'_>,
+        body: Body,
+        login_path: &str,
+    ) -> Result<Answer, ApiError> {
+        let mut renewals = 0;
+        loop {
+            let logins = self.logins.get();
+            let answer = self.send_with_backoff(&*self.transport, request, body).await?;
+            if !matches!(answer.status, 401 | 403) || !self.has_login() || renewals == MAX_LOGINS {
+                return Ok(answer);
+            }
+            renewals += 1;
+            let _renewal = self.renewal.lock().await;
+            if self.logins.get() == logins {
+                self.log_in(login_path).await?;
+            }
+        }
+    }
+
+    /// Logs in, if there are credentials, and uses the new token from then on.
+    pub(super) async fn log_in(&self, path: &str) -> Result<(), ApiError> {
+        #[derive(Default, Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Granted {
+            access_token: Option<String>,
+        }
+        let Some(Login { user, password, transport }) = &self.login else { return Ok(()) };
+        let body = form_body(&[("username", user), ("password", password)]).into();
+        let request =
+            OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
+        let answer = self.send_with_backoff(&**transport, &request, Body::Json).await?;
+        match answer.status {
+            200 => {}
+            status @ (401 | 403) => {
+                let message = error_message(&answer.body);
+                return Err(ApiError::Login { user: user.clone(), status, message });
+            }
+            _ => return Err(self.status_error(path, &answer)),
+        }
+        let granted: Granted = serde_json::from_slice(&answer.body).unwrap_or_default();
+        // A server with authentication disabled may issue no token.
+        if let Some(token) = granted.access_token.filter(|token| token != NO_TOKEN) {
+            self.transport.set_token(&token);
+        }
+        self.logins.set(self.logins.get() + 1);
+        Ok(())
+    }
+
+    async fn send_with_backoff(
+        &self,
+        transport: &dyn Transport,
+        request: &OutgoingRequest<'_>,
+        body: Body,
+    ) -> Result<Answer, ApiError> {
+        let mut retries = 0;
+        loop {
+            let mut answer =
+                transport.send(request).await.map_err(|reason| self.unreachable(&reason))?;
+            let is_object = answer.body.trim_ascii_start().starts_with(b"{");
+            let fields: ErrorFields = if is_object && (body == Body::Json || answer.status != 200) {
+                serde_json::from_slice(&answer.body).unwrap_or_default()
+            } else {
+                ErrorFields::default()
+            };
+            answer.status = effective_status(answer.status, fields.code);
+            let is_transient = match answer.status {
+                // A rejected change exceeds a quota; waiting does not help.
+                429 => fields.change.is_none(),
+                503 => true,
+                502 | 504 => request.method == Method::GET,
+                _ => false,
+            };
+            if !is_transient || retries >= self.max_retries {
+                return Ok(answer);
+            }
+            tokio::time::sleep(FIRST_BACKOFF * 2_u32.pow(retries)).await;
+            retries += 1;
+        }
+    }
+
+    pub(super) fn status_error(&self, path: &str, answer: &Answer) -> ApiError {
+        let advice = match (answer.status, self.server, self.has_login()) {
+            (401 | 403, super::NACOS, false) => {
+                "; Nacos requires authentication, so pass --user and --password-file"
+            }
+            (401 | 403, super::NACOS, true) => "; check that --user is a Nacos administrator",
+            (401 | 403, ..) => {
+                "; run the command on a Quorate node, or pass an administrator's token with --token-file"
+            }
+            _ => "",
+        };
+        ApiError::Status {
+            server: self.server,
+            path: without_query(path).to_owned(),
+            status: answer.status,
+            message: error_message(&answer.body),
+            advice,
+        }
+    }
+
+    fn unreachable(&self, reason: &str) -> ApiError {
+        let reason =
+            if self.is_established { without_address_advice(reason) } else { reason.to_owned() };
+        ApiError::Unreachable { server: self.server, reason }
+    }
+}
+
+/// Combines the HTTP status with the error code in the body.
+fn effective_status(status: u16, code: Option<i64>) -> u16 {
+    match code {
+        Some(code) if NOT_FOUND_CODES.contains(&code) => 404,
+        Some(code) if status == 200 && !SUCCESS_CODES.contains(&code) => {
+            u16::try_from(code).ok().filter(|code| (400..600).contains(code)).unwrap_or(500)
+        }
+        Some(_) | None => status,
+    }
+}
+
+/// Removes the advice to pass another address, which misleads during an outage of a known server.
+fn without_address_advice(reason: &str) -> String {
+    let parts = reason.split("; ").map(|part| match part.rsplit_once(" (") {
+        Some((error, advice)) if advice.contains("--from") || advice.contains("--server") => error,
+        Some(_) | None => part,
+    });
+    parts.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the message of an error response, or the start of its body.
+pub(super) fn error_message(body: &[u8]) -> String {
+    let page: Value = serde_json::from_slice(body).unwrap_or_default();
+    let message = ["data", "message", "error"].iter().find_map(|key| page.get(*key)?.as_str());
+    let start = || String::from_utf8_lossy(body).trim().chars().take(200).collect();
+    message.map_or_else(start, str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_reflects_error_code_in_body() {
+        for (status, code, expected) in [
+            (200, None, 200),
+            (200, Some(0), 200),
+            (200, Some(10200), 200),
+            (200, Some(500), 500),
+            (200, Some(403), 403),
+            (200, Some(30000), 500),
+            (400, Some(21008), 404),
+            (400, Some(10000), 400),
+            (503, Some(0), 503),
+        ] {
+            assert_eq!(effective_status(status, code), expected, "{status} {code:?}");
+        }
+    }
+
+    #[test]
+    fn outage_message_omits_address_advice() {
+        let reason =
+            "a:1: refused (os error 111) (set another with --from); b:1: reset (os error 104)";
+        let expected = "a:1: refused (os error 111); b:1: reset (os error 104)";
+        assert_eq!(without_address_advice(reason), expected);
+    }
+}

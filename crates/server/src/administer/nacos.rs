@@ -265,6 +265,14 @@ impl Nacos {
         Err(self.malformed(path, format!("the list has more than {MAX_PAGES} pages")))
     }
 
+    /// Returns all rows of a list of one namespace. A namespace whose ID Quorate rejects is empty in Quorate.
+    async fn namespace_pages(&self, path: &str, page_size: usize) -> Result<Vec<Value>, ApiError> {
+        match self.pages(path, page_size).await {
+            Err(error) if error.is_invalid_request() && self.is_quorate() => Ok(Vec::new()),
+            rows => rows,
+        }
+    }
+
     /// Sends a write. Nacos reports some failures as `false` with status 200.
     async fn send_form(
         &self,

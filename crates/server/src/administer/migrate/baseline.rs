@@ -16,7 +16,7 @@ use crate::access::rules::{MIGRATION_DATA_ID, RULES_GROUP};
 use crate::administer::data::{About, Live, Name, PUBLIC};
 use crate::administer::nacos::Nacos;
 
-/// The format of the state. Quorate 0.2 wrote no version and no baseline.
+/// The format of the state. Earlier releases wrote no version and no baseline.
 const VERSION: u32 = 1;
 const MAX_SAVE_ATTEMPTS: usize = 10;
 
@@ -93,7 +93,7 @@ pub(super) struct Header {
     pub(super) from: Option<String>,
     /// The random ID of the `follow` process that owns the sync.
     pub(super) follower: Option<String>,
-    /// True if the migration began with Quorate 0.2. Applications may then have changed either side since
+    /// True if the migration began with an earlier release. Applications may then have changed either side since
     /// an agreement that was never recorded.
     pub(super) is_upgraded: bool,
     /// Namespaces that hold data but were never created in Nacos.

@@ -132,7 +132,7 @@ impl Copier<'_> {
                 GrayRule::Tag(tag) => self.quorate.tag_release(name, tag).await,
             };
             let target = match target {
-                Err(error) if error.status() == Some(400) => {
+                Err(error) if error.is_invalid_request() => {
                     tally.refused.push(format!("{label}: {error}"));
                     continue;
                 }
@@ -202,7 +202,7 @@ impl Copier<'_> {
         source: &NacosService,
     ) -> Result<(ServiceOutcome, Option<NacosService>), ApiError> {
         let target = match self.quorate.service(&source.name).await {
-            Err(error) if error.status() == Some(400) => {
+            Err(error) if error.is_invalid_request() => {
                 return Ok((ServiceOutcome::Copied(Err(error)), None));
             }
             target => target?,

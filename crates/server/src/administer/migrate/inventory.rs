@@ -233,17 +233,31 @@ impl Inventory {
     ) -> Result<()> {
         let progress = Progress::new("reading configurations", names.len());
         let reads = names.iter().map(|name| async move {
-            let live = nacos.config(name).await?;
+            let live = match nacos.config(name).await {
+                // Nacos lists names that were stored before it began to check them, but does not serve them.
+                Err(error) if error.is_invalid_request() => return Ok((name, Err(error))),
+                live => live?,
+            };
             // One more record than needed, because the newest may hold the current content.
             let records =
                 if limit > 0 && live.content().is_some() { limit.saturating_add(1) } else { 0 };
             let versions = nacos.versions(name, records).await?;
-            Ok::<_, ApiError>((name, live, versions, GrayReleases::read(nacos, name).await?))
+            Ok::<_, ApiError>((name, Ok((live, versions, GrayReleases::read(nacos, name).await?))))
         });
         let mut reads = stream::iter(reads).buffered(CONCURRENCY);
         let mut warnings = BTreeSet::new();
-        while let Some((name, live, versions, releases)) = reads.try_next().await? {
+        while let Some((name, read)) = reads.try_next().await? {
             progress.step();
+            let (live, versions, releases) = match read {
+                Ok(read) => read,
+                Err(error) => {
+                    self.notes.push(format!(
+                        "{name}: {error}; copy it from a database dump with --tables"
+                    ));
+                    self.unreadable.insert(name.clone());
+                    continue;
+                }
+            };
             warnings.extend(releases.warning);
             let releases = releases.beta.into_iter().chain(releases.tags);
             self.releases.extend(releases.map(|release| (name.clone(), release)));

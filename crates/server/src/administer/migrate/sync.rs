@@ -16,6 +16,7 @@ use super::decision::{ConflictPolicy, Decision, decide};
 use super::item::{Fingerprint, Item, Key, Kind};
 use super::log::Event;
 use super::sides::{Pair, Side};
+use crate::administer::data::Name;
 use crate::administer::nacos::{ApiError, Nacos};
 
 /// Items per batch. A batch with writes saves the state twice.
@@ -25,6 +26,7 @@ const MAX_DEFERRED_PASSES: u64 = 16;
 /// Nacos shows a write to an instance after about 500 ms. These bound the wait for it.
 const READ_BACK_PAUSE: Duration = Duration::from_millis(100);
 const MAX_READ_BACKS: usize = 30;
+const HISTORY_ATTEMPTS: usize = 2;
 
 type Fingerprints = Pair<Option<Fingerprint>>;
 
@@ -239,8 +241,7 @@ impl<'a> Syncer<'a> {
         let last_record_id = if let Key::Config(name) = key
             && changes_content
         {
-            // The history only helps recovery after a crash. The sync works without it.
-            self.servers[target].last_record_id(name).await.ok()
+            last_record_id(self.servers[target], name).await?
         } else {
             None
         };
@@ -306,6 +307,18 @@ impl<'a> Syncer<'a> {
             (self.log)(&Event::warn(message).with("item", key));
         }
     }
+}
+
+/// Returns the ID of a config's newest history record, or `None` if the server's history is unusable. The history
+/// only helps recovery after a crash, so the sync continues without it.
+async fn last_record_id(server: &Nacos, name: &Name) -> Result<Option<u64>, ApiError> {
+    for _ in 0..HISTORY_ATTEMPTS {
+        match server.last_record_id(name).await {
+            Err(error) if !error.is_outage() => {}
+            id => return id.map(Some),
+        }
+    }
+    Ok(None)
 }
 
 fn conflict(key: &Key) -> Event {

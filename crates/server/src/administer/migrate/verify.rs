@@ -255,8 +255,15 @@ async fn check_config<'a>(
     servers: Pair<&Nacos>,
     name: &'a Name,
 ) -> Result<ConfigCheck<'a>, ApiError> {
-    let configs = servers.try_map(|server| server.config(name)).await?;
     let mut differences = Vec::new();
+    let configs = match servers.try_map(|server| server.config(name)).await {
+        // One side rejects the name, so it cannot serve the config to clients.
+        Err(error) if error.is_invalid_request() => {
+            let (listeners, warning) = (Pair::default(), Some(format!("{name}: {error}")));
+            return Ok(ConfigCheck { name, listeners, differences, warning });
+        }
+        configs => configs?,
+    };
     if configs.nacos.content().is_some() && configs.nacos.md5() == configs.quorate.md5() {
         differences.extend(missing_metadata(&configs).into_iter().map(str::to_owned));
     }

@@ -119,7 +119,7 @@ impl Nacos {
                 encoded(tenant(namespace))
             ),
         );
-        let rows = self.pages(&path, PAGE_ROWS).await?;
+        let rows = self.namespace_pages(&path, PAGE_ROWS).await?;
         // Nacos 3.x matches the namespace with SQL LIKE, so `app_dev` also returns rows of `app-dev`.
         let rows = rows.iter().filter(|row| row_namespace(row).is_none_or(|id| id == namespace));
         let read = |row: &Value| {

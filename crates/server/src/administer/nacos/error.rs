@@ -36,6 +36,11 @@ impl ApiError {
         if let Self::Status { message, .. } = self { message.clone() } else { self.to_string() }
     }
 
+    /// Returns true if the server rejected the request itself, usually for an invalid name.
+    pub(in crate::administer) const fn is_invalid_request(&self) -> bool {
+        matches!(self, Self::Status { status: 400, .. })
+    }
+
     /// Returns true if other requests to the same server would fail too.
     pub(in crate::administer) const fn is_outage(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Login { .. })

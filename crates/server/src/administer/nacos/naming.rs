@@ -114,7 +114,7 @@ impl Nacos {
             &format!("/v3/admin/ns/service/list?namespaceId={namespace_id}&"),
             &format!("/v1/ns/catalog/services?namespaceId={namespace_id}&"),
         );
-        let rows = self.pages(&path, PAGE_ROWS).await?;
+        let rows = self.namespace_pages(&path, PAGE_ROWS).await?;
         let name =
             |row: &Value| Name::new(namespace, &text(&row["groupName"]), &text(&row["name"]));
         Ok(rows.iter().map(name).collect())

@@ -96,7 +96,7 @@ impl Copier<'_> {
         for namespace in namespaces {
             match self.quorate.catalog(namespace).await {
                 // Quorate rejects the namespace ID. Each of its configs is reported when it is written.
-                Err(error) if error.status() == Some(400) => {}
+                Err(error) if error.is_invalid_request() => {}
                 listed => rows.extend(listed?),
             }
         }

@@ -1,11 +1,11 @@
-//! Rights as administrators type them, and secrets as editors save them.
+//! CLI input: permission spellings, likely typos, and the encodings of secret files.
 
 use serde_json::Value;
 
 use crate::harness::{Cluster, Options, quorate_with};
 use crate::rights::{FORBIDDEN, Guarded, PASSWORD, SECRET, config, log_in, operate, run};
 
-/// The permissions of a role, as `role list` has them.
+/// Returns the permissions that `role list` shows for a role.
 async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {
     let all: Value =
         serde_json::from_str(&run(cluster, &["role", "list", "--json"]).await).unwrap();
@@ -15,7 +15,7 @@ async fn permissions(cluster: &Cluster, role: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn issue_15_actions_are_taken_back_however_they_were_granted() {
+async fn revoke_removes_actions_regardless_of_how_they_were_granted() {
     let guarded = Guarded::start(1).await;
     let cluster = &guarded.cluster;
     for (role, granted, taken, left, warning) in [
@@ -37,7 +37,7 @@ async fn issue_15_actions_are_taken_back_however_they_were_granted() {
         assert_eq!(done.err.is_empty(), warning.is_empty(), "{role}: {done:?}");
         assert_eq!(permissions(cluster, role).await, left);
     }
-    // The reference's route removes what is written so, and nothing else.
+    // Nacos's route removes only a permission that matches exactly.
     let path = "/nacos/v3/auth/permission?role=developer&resource=dev:*:*&action=w";
     assert_eq!(guarded.ask("nacos", "DELETE", path).await.0, 200);
     operate(cluster, &["role", "revoke", "developer", "dev:*:*", "write"]).await.refused();
@@ -50,7 +50,7 @@ async fn issue_15_actions_are_taken_back_however_they_were_granted() {
 }
 
 #[tokio::test]
-async fn issue_15_names_that_look_mistyped_are_told() {
+async fn likely_typos_in_names_cause_warnings() {
     let guarded = Guarded::start(1).await;
     for (line, is_done, said) in [
         ("role bind developer one", true, ""),
@@ -61,6 +61,10 @@ async fn issue_15_names_that_look_mistyped_are_told() {
         ("role bind Reader dev", true, "role Reader is not role reader"),
         ("role grant Anonymous dev:*:* r", true, "role Anonymous is not role anonymous"),
         ("role grant other Public:*:* r", true, "namespace Public is not namespace public"),
+        ("role grant other dve:*:* r", true, "warning: namespace \"dve\" does not exist"),
+        ("role grant other prod:*:* r", true, ""),
+        ("role grant other team-*:*:* r", true, ""),
+        ("role grant other cluster/backup r", true, ""),
         ("token add dev --role other", true, "the user has not the role other"),
         ("issuer add a --url ldap --claim groups=ops --role typo", true, "typo has no permissions"),
         ("issuer add b --url ldap --claim group=ops --role other", false, "no claim group: use"),
@@ -71,13 +75,13 @@ async fn issue_15_names_that_look_mistyped_are_told() {
     }
 }
 
-/// As PowerShell writes a file.
+/// Encodes text as PowerShell does when it writes a file.
 fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
 #[tokio::test]
-async fn issue_15_secrets_are_read_as_editors_save_them() {
+async fn secret_files_accept_bom_utf16_and_crlf() {
     let home = tempfile::tempdir().unwrap();
     let saved = |name, bytes: Vec<u8>| {
         std::fs::write(home.path().join(name), bytes).unwrap();

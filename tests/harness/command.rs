@@ -1,4 +1,4 @@
-//! `quorate` as an operator runs it.
+//! Runs the `quorate` CLI as a child process.
 
 use std::process::Stdio;
 
@@ -7,7 +7,7 @@ use tokio::io::AsyncWriteExt;
 use super::client::Client;
 use super::node::{QUORATE, without_settings};
 
-/// What a command printed, and whether it worked.
+/// The output and exit status of a command.
 #[derive(Debug)]
 pub(crate) struct Printed {
     pub(crate) success: bool,
@@ -17,25 +17,26 @@ pub(crate) struct Printed {
 }
 
 impl Printed {
-    /// What it printed, if it worked.
+    /// Asserts that the command succeeded, and returns its standard output.
     pub(crate) fn done(self) -> String {
         assert!(self.success, "{self:#?}");
         self.out
     }
 
-    /// What it complained of, if it did not work.
+    /// Asserts that the command failed, and returns its standard error.
     pub(crate) fn refused(self) -> String {
         assert!(!self.success, "{self:#?}");
         self.err
     }
 }
 
-/// Runs `quorate` with these words.
+/// Runs `quorate` with these arguments.
 pub(crate) async fn quorate(words: &[&str]) -> Printed {
     quorate_with(words, &[], "").await
 }
 
-/// The same with variables, and with something to read.
+/// Runs `quorate` with environment variables and standard input. Unless `variables` sets
+/// `XDG_CONFIG_HOME`, profiles and saved logins are in an empty temporary directory.
 pub(crate) async fn quorate_with(
     words: &[&str],
     variables: &[(&str, &str)],
@@ -43,14 +44,16 @@ pub(crate) async fn quorate_with(
 ) -> Printed {
     let mut command = tokio::process::Command::new(QUORATE);
     without_settings(command.as_std_mut());
+    let home = tempfile::tempdir().expect("a temporary directory");
+    command.env("XDG_CONFIG_HOME", home.path());
     command.args(words).envs(variables.iter().copied()).kill_on_drop(true);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     let mut pipe = child.stdin.take().expect("piped");
-    // Whoever reads nothing may have ended.
+    // A command that reads no input may already have exited.
     drop(pipe.write_all(input.as_bytes()).await);
     drop(pipe);
-    let output = child.wait_with_output().await.expect("it ends");
+    let output = child.wait_with_output().await.expect("the command exits");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Printed {
         success: output.status.success(),
@@ -60,13 +63,13 @@ pub(crate) async fn quorate_with(
     }
 }
 
-/// `quorate cluster …` at one node.
+/// Runs `quorate cluster` against one node.
 pub(crate) async fn cluster(client: &Client, words: &[&str]) -> Printed {
     let server = format!("http://{}", client.address());
     quorate(&[&["cluster", "--server", &server], words].concat()).await
 }
 
-/// The status that a node gives as JSON.
+/// Returns the output of `quorate cluster status --json`.
 pub(crate) async fn cluster_status(client: &Client) -> serde_json::Value {
     let printed = cluster(client, &["--json", "status"]).await;
     serde_json::from_str(&printed.done()).expect("JSON")

@@ -1,50 +1,62 @@
-//! Asks a running node over HTTP and shows its answer, as a table or as JSON. Here: `quorate cluster …`.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! The CLI commands that call a node's HTTP API. This file runs `quorate cluster` and turns results
+//! into output and exit codes.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "indexing a JSON value returns null for a missing key"
+)]
 
 pub(crate) mod access;
 mod audit;
 pub(crate) mod backup;
 pub(crate) mod client;
 pub(crate) mod data;
+mod denial;
+pub(crate) mod endpoints;
 pub(crate) mod import;
+mod logins;
 pub(crate) mod migrate;
+mod mount;
 mod nacos;
-mod show;
+pub(crate) mod session;
+pub(crate) mod show;
 mod tables;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use self::client::{Answer, Reach, Remote};
 use crate::parameters::explained;
 
-/// Pause between two looks at a node that is catching up.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+/// Interval between status requests while a node catches up.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Maximum pause between attempts to replace a voter. Each attempt adds an audit record.
+const MAX_REPLACE_PAUSE: Duration = Duration::from_secs(5);
+/// Part of the leader's message when it rejects a replacement because the learner lags behind.
+const NOT_CAUGHT_UP: &str = "caught up";
 
-/// What to do, at which node.
+/// A `quorate cluster` command.
 #[derive(Debug)]
 pub(crate) struct Administration {
-    /// Which node, and what proves who asks.
     pub(crate) reach: Reach,
-    /// JSON as it came instead of a table.
+    /// Print the server's JSON instead of a table.
     pub(crate) json: bool,
-    /// What to do.
     pub(crate) task: Task,
 }
 
-/// What to do. Members are named by id or by peer address.
+/// A cluster operation. Members are identified by node ID or peer address.
 #[derive(Debug, Clone)]
 pub(crate) enum Task {
     Status,
-    /// The node asked joins the cluster of the one at a peer address.
+    /// Makes the contacted node join the cluster that has a member at `address`.
     Join {
         address: String,
         give_up_data: bool,
         timeout: Duration,
     },
-    /// It goes on as a cluster of its own.
+    /// Makes the contacted node continue as its own cluster.
     Keep,
     Add {
         address: String,
@@ -58,6 +70,7 @@ pub(crate) enum Task {
     Replace {
         old: String,
         new: String,
+        timeout: Duration,
     },
     TransferLeader {
         to: Option<String>,
@@ -68,7 +81,7 @@ pub(crate) enum Task {
 }
 
 impl Administration {
-    /// Asks, prints, and makes the answer an exit code: 0 done, 1 not.
+    /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
         finish(self.perform())
     }
@@ -91,11 +104,7 @@ impl Administration {
                 Ok(self.shown(&done, show::done))
             }
             Task::Add { address, learner, timeout } => {
-                let wanted = json!({"add": {"address": address, "staysLearner": learner}});
-                let done = change(&server, &wanted).await?;
-                if !learner {
-                    wait_until_votes(&server, address, *timeout).await?;
-                }
+                let done = add(&server, address, *learner, *timeout).await?;
                 Ok(self.shown(&done, show::done))
             }
             Task::Remove { members, if_present } => {
@@ -109,22 +118,22 @@ impl Administration {
                     }
                 }
                 if ids.is_empty() {
-                    let done = json!({"done": "nothing: none of them is a member"});
+                    let done = json!({"done": "nothing to do: none of these nodes is a member"});
                     return Ok(self.shown(&done, show::done));
                 }
                 let done = change(&server, &json!({"remove": ids})).await?;
                 Ok(self.shown(&done, show::done))
             }
-            Task::Replace { old, new } => {
+            Task::Replace { old, new, timeout } => {
                 let status = status(&server).await?;
                 let wanted = json!({"old": find(&status, old)?, "new": find(&status, new)?});
-                let done = change(&server, &json!({"replace": wanted})).await?;
+                let done = replace(&server, &json!({"replace": wanted}), *timeout).await?;
                 Ok(self.shown(&done, show::done))
             }
             Task::TransferLeader { to, from_self } => {
                 let status = status(&server).await?;
                 if *from_self && status["leader"] != status["nodeId"] {
-                    let done = json!({"done": "nothing: this node does not lead"});
+                    let done = json!({"done": "nothing to do: this node is not the leader"});
                     return Ok(self.shown(&done, show::done));
                 }
                 let to = to.as_deref().map(|to| find(&status, to)).transpose()?;
@@ -143,8 +152,8 @@ impl Administration {
         }
     }
 
-    /// The leader's view says how far each member is; that of the node asked will do. What concerns
-    /// that one alone stands beside it.
+    /// Returns the leader's status, which includes replication progress, or else that of the contacted
+    /// node. The `asked` field always describes the contacted node.
     async fn best_status(&self, server: &Remote) -> Result<Value, String> {
         let asked = status(server).await?;
         let mut best = self.view_of_leader(server, asked.clone()).await?;
@@ -156,7 +165,7 @@ impl Administration {
     async fn view_of_leader(&self, server: &Remote, mine: Value) -> Result<Value, String> {
         if mine["leader"] != mine["nodeId"]
             && let Some(address) = mine["leaderHttp"].as_str()
-            && let Ok(leader) = server.at(address)
+            && let Some(leader) = server.at(address)
             && let Ok(theirs) = status(&leader).await
             && theirs["clusterId"] == mine["clusterId"]
         {
@@ -170,17 +179,17 @@ impl Administration {
     }
 }
 
-/// The exit code of a comparison that could not be made.
+/// Exit code of a comparison that could not be made.
 const UNKNOWN: u8 = 2;
-/// That of anything else that could not be done.
+/// Exit code of any other failure.
 const FAILED: u8 = 1;
 
-/// Does something, prints what came of it, and gives the exit code: 0 done, 1 not.
+/// Runs `work`, prints its output or error, and returns exit code 0 or 1.
 fn finish(work: impl Future<Output = Result<impl Into<Printout>, String>>) -> ExitCode {
     finish_with(work, FAILED)
 }
 
-/// The same with another code for what could not be done.
+/// Runs `work`, prints its output or error, and returns exit code `failed` on an error.
 fn finish_with(
     work: impl Future<Output = Result<impl Into<Printout>, String>>,
     failed: u8,
@@ -202,10 +211,10 @@ fn finish_with(
     }
 }
 
-/// What is printed of work that was done.
+/// The output of a command that ran to completion.
 struct Printout {
     text: String,
-    /// What was looked at is as it should be.
+    /// False if the command found a problem or a difference, which makes the exit code 1.
     healthy: bool,
 }
 
@@ -227,12 +236,12 @@ async fn change(server: &Remote, wanted: &Value) -> Result<Value, String> {
     post(server, "/quorate/v1/cluster/change", wanted).await
 }
 
-/// What was answered, or the message of the error page.
+/// Returns the JSON body of a successful response, or the error message of any other.
 fn good(answer: &Answer) -> Result<Value, String> {
     let body: Value = match serde_json::from_slice(&answer.body) {
         Ok(body) => body,
         Err(_) => match std::str::from_utf8(&answer.body) {
-            // Some checks of the reference's routes answer in a line of text, as a node does that is not ready.
+            // Nacos's parameter checks and a node that is not ready respond with one line of text.
             Ok(text)
                 if matches!(answer.status, 400 | 429 | 503) && text.trim().lines().count() == 1 =>
             {
@@ -241,7 +250,8 @@ fn good(answer: &Answer) -> Result<Value, String> {
             _ => {
                 let status = answer.status;
                 return Err(format!(
-                    "the server answered {status} and no JSON: is this Quorate's HTTP port?"
+                    "unexpected response with status {status} and no JSON body; check that --server is \
+                     Quorate's HTTP address, including the path prefix of any reverse proxy"
                 ));
             }
         },
@@ -249,20 +259,14 @@ fn good(answer: &Answer) -> Result<Value, String> {
     if answer.status == 200 {
         return Ok(body);
     }
-    // Nacos's routes say what is wrong behind a general reason, ours have nothing but it.
+    // Nacos routes put the details in `data` and a generic reason in `message`.
     let said = ["data", "message", "error"].iter().find_map(|key| body[*key].as_str());
     let message = said.or(body.as_str()).unwrap_or_default();
-    let todo = if answer.status == 403 {
-        ": run this on the node's machine as its user and with its --data-dir, or name a file with \
-         the cluster's secret by --cluster-secret-file or with a token by --token-file"
-    } else {
-        ""
-    };
     let message = explained(message.trim().to_owned());
-    Err(format!("{message} ({}){todo}", answer.status))
+    Err(format!("{message} ({})", answer.status))
 }
 
-/// The id of a member that is named by id or by address.
+/// Returns the node ID of the member that has this ID or peer address.
 fn find(status: &Value, name: &str) -> Result<String, String> {
     let members = status["members"].as_array().into_iter().flatten();
     let named: Vec<_> = members
@@ -271,33 +275,82 @@ fn find(status: &Value, name: &str) -> Result<String, String> {
         .collect();
     match named[..] {
         [id] => Ok(id.to_owned()),
-        [] => Err(format!("{name} is no member: write an id or a peer address of the status")),
-        _ => Err(format!("several members have the address {name}: write the id")),
+        [] => Err(format!(
+            "{name} is not a cluster member: use a node ID or peer address from `quorate cluster status`"
+        )),
+        _ => Err(format!("several members have the address {name}: use the node ID")),
     }
 }
 
-/// Waits until the node at an address is a voter.
-async fn wait_until_votes(server: &Remote, address: &str, timeout: Duration) -> Result<(), String> {
-    let waited = tokio::time::timeout(timeout, async {
+/// Adds a node, and waits until the contacted node lists it in the requested role.
+async fn add(
+    server: &Remote,
+    address: &str,
+    is_learner: bool,
+    timeout: Duration,
+) -> Result<Value, String> {
+    let before = status(server).await;
+    let request = json!({"add": {"address": address, "staysLearner": is_learner}});
+    let mut done = change(server, &request).await?;
+    // The node may advertise another address than the one given, so identify it by the ID in the
+    // response.
+    let is_id = |word: &&str| word.len() == 16 && word.bytes().all(|it| it.is_ascii_hexdigit());
+    let mut words = done["done"].as_str().unwrap_or_default().split(|c: char| !c.is_alphanumeric());
+    let name = words.find(is_id).unwrap_or(address).to_owned();
+    let is_added = |member: &&Value| {
+        (member["id"] == name || member["peer"] == name)
+            && (is_learner || member["isVoter"] == true)
+    };
+    let added = tokio::time::timeout(timeout, async {
         loop {
-            // While it is in doubt, so is the status: the next look tells.
-            if let Ok(status) = status(server).await {
-                let members = status["members"].as_array().into_iter().flatten();
-                let votes =
-                    |member: &&Value| member["peer"] == address && member["isVoter"] == true;
-                if members.clone().find(votes).is_some() {
-                    return;
-                }
+            // The status can be unavailable during a membership change.
+            if let Ok(status) = status(server).await
+                && let Some(member) =
+                    status["members"].as_array().into_iter().flatten().find(is_added)
+            {
+                return member.clone();
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
-    waited.await.map_err(|_| {
-        format!("{address} was added, but is no voter after {timeout:?}: see the status")
-    })
+    let member = added.await.map_err(|_| {
+        let role = if is_learner { "a member" } else { "a voter" };
+        format!(
+            "{address} was added, but is not listed as {role} after {timeout:?}: see `quorate \
+             cluster status`"
+        )
+    })?;
+    // The leader's response describes only the first step, in which every node is a learner.
+    if !is_learner && !before.is_ok_and(|status| find(&status, &name).is_ok()) {
+        let (id, peer) = (show::text(&member["id"]), show::text(&member["peer"]));
+        done["done"] = format!("added {id} at {peer} as a voter").into();
+    }
+    Ok(done)
 }
 
-/// Waits until the node asked, which may start anew meanwhile, votes in a cluster.
+/// Requests a replacement, and repeats the request until the learner has caught up.
+async fn replace(server: &Remote, request: &Value, timeout: Duration) -> Result<Value, String> {
+    let deadline = Instant::now() + timeout;
+    let mut pause = POLL_INTERVAL;
+    loop {
+        let answer = server.post("/quorate/v1/cluster/change", request).await?;
+        match good(&answer) {
+            Err(error) if answer.status == 409 && error.contains(NOT_CAUGHT_UP) => {
+                if Instant::now() >= deadline {
+                    return Err(format!("{error}; waited {timeout:?} (--timeout)"));
+                }
+                if pause == POLL_INTERVAL {
+                    show::complain("waiting for the learner to catch up");
+                }
+                tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
+                pause = MAX_REPLACE_PAUSE.min(pause * 2);
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Waits until the contacted node, which may restart in the meantime, is a voter in `cluster`.
 async fn wait_until_joined(
     server: &Remote,
     cluster: &Value,
@@ -313,11 +366,11 @@ async fn wait_until_joined(
                     return;
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     waited.await.map_err(|_| {
-        format!("this node joins, but is no voter after {timeout:?}: see its status and its log")
+        format!("the node is joining, but is not a voter after {timeout:?}: see `quorate cluster status` and the node's log")
     })
 }
 
@@ -335,17 +388,15 @@ mod tests {
         assert_eq!(find(&status, "a:1").as_deref(), Ok("000000000000000a"));
         assert_eq!(find(&status, "000000000000000c").as_deref(), Ok("000000000000000c"));
         assert!(find(&status, "b:1").unwrap_err().contains("several"));
-        assert!(find(&status, "c:1").unwrap_err().contains("no member"));
+        assert!(find(&status, "c:1").unwrap_err().contains("not a cluster member"));
     }
 
     #[test]
-    fn an_error_page_becomes_its_message() {
+    fn error_page_becomes_its_message() {
         let answer =
             |status, body: &'static str| Answer { status, revision: None, body: body.into() };
         let page = answer(409, r#"{"message":"no"}"#);
         assert_eq!(good(&page), Err("no (409)".to_owned()));
-        let page = answer(403, r#"{"message":"no"}"#);
-        assert!(good(&page).unwrap_err().contains("--cluster-secret-file"));
         let other = answer(200, "<html>");
         assert!(good(&other).unwrap_err().contains("no JSON"));
     }

@@ -1,21 +1,29 @@
-//! The command line: subcommands and flags → [`Invocation`]. Values are judged elsewhere
-//! (`config.rs`), so that one wrong flag does not hide the next mistake.
+//! Parses the command line into an [`Invocation`]. The settings of `serve` are validated later, in
+//! `config.rs`, so that all invalid values are reported together.
 
 mod access;
 mod arguments;
+mod audit;
+mod backup;
 mod cluster;
+mod connection;
 mod data;
+mod health;
 mod import;
 mod migrate;
+mod output;
 mod profile;
+#[cfg(test)]
+mod reference;
 mod serve;
+mod session;
+mod shortcuts;
 mod transfer;
 
 use std::ffi::OsString;
-use std::time::Duration;
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use clap_complete::Shell;
 
 use crate::administer::Administration;
@@ -23,37 +31,41 @@ use crate::administer::access::AccessTask;
 use crate::administer::backup::FileTask;
 use crate::administer::data::DataTask;
 use crate::administer::migrate::MigrateTask;
+use crate::administer::session::SessionTask;
 use crate::config::settings::{self, Setting, Settings};
-use crate::health::HealthQuestion;
+use crate::health::HealthCheck;
 
-/// What the process was asked to do.
+/// A parsed command line.
 #[derive(Debug)]
 pub(crate) enum Invocation {
     /// Run a node.
     Serve(Settings),
-    /// Ask a running node whether it is ready.
-    Health(HealthQuestion),
-    /// Ask or change a running cluster.
+    /// Check whether a node is ready.
+    Health(HealthCheck),
+    /// Inspect the cluster or change its membership.
     Cluster(Administration),
-    /// Ask or change who may do what.
+    /// Manage access control or read the audit log.
     Access(AccessTask),
-    /// Daily work with configurations, services and namespaces.
+    /// Manage configurations, services and namespaces.
     Data(DataTask),
-    /// Move from another cluster to this one.
+    /// Migrate from a Nacos cluster.
     Migrate(MigrateTask),
-    /// Back up, restore, or look a data directory over.
+    /// Back up, restore or verify data.
     Files(FileTask),
-    /// Write what a shell needs to complete words.
+    /// Log in or out, or show the current user or the version.
+    Session(SessionTask),
+    /// Print a shell completion script.
     Complete(Shell),
 }
 
-/// Reads the process's own arguments and environment. Prints and exits by itself for `--help`,
-/// `--version`, and arguments that clap does not know.
+/// Parses the process's arguments and environment. Prints a message and exits for `--help`,
+/// `--version` and invalid arguments.
 pub(crate) fn invocation() -> Invocation {
     read(std::env::args_os(), variable).unwrap_or_else(|error| error.exit())
 }
 
-/// Bytes that are no UTF-8 are shown as such, so that the value is refused rather than ignored.
+/// Reads an environment variable. Invalid UTF-8 is replaced, so that the value is rejected later rather
+/// than treated as unset.
 fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
@@ -62,41 +74,52 @@ fn read(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, clap::Error> {
-    let matches = command().try_get_matches_from(arguments)?;
-    // clap has checked that there is one.
+    let matches = output::parse(command(), &shortcuts::expand(arguments))?;
+    // clap has checked that there is a subcommand.
     let Some((name, flags)) = matches.subcommand() else {
-        return Err(command().error(ErrorKind::MissingSubcommand, "write quorate --help"));
+        return Err(command().error(ErrorKind::MissingSubcommand, "see `quorate --help`"));
     };
     Ok(match name {
         "serve" => Invocation::Serve(gather(flags, environment)),
-        "health" => Invocation::Health(question(flags, environment)),
-        "restore" | "check" => Invocation::Files(cluster::file_task(name, flags, environment)),
+        "restore" | "check" => Invocation::Files(backup::task(name, flags, environment)),
         "completion" => Invocation::Complete(*flags.get_one("shell").unwrap_or(&Shell::Bash)),
+        // A probe must not depend on the default profile.
+        "health" if !flags.contains_id("profile") => {
+            Invocation::Health(health::task(flags, environment))
+        }
         _ => {
             let profile = profile::chosen(flags.get_one::<String>("profile"), &environment);
             let mut profile = profile.map_err(|why| command().error(ErrorKind::Io, why))?;
             profile::bound(&mut profile, flags, &environment);
-            ask(name, flags, |name| profile::variable(&profile, &environment, name))
+            remote(name, flags, |name| profile::variable(&profile, &environment, name))
         }
     })
 }
 
-/// What asks or changes a running cluster.
-fn ask(name: &str, flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> Invocation {
+/// Parses a command that contacts a server.
+fn remote(
+    name: &str,
+    flags: &ArgMatches,
+    environment: impl Fn(&str) -> Option<String>,
+) -> Invocation {
     match name {
-        "backup" => Invocation::Files(cluster::file_task(name, flags, environment)),
-        "cluster" => Invocation::Cluster(cluster::administration(flags, environment)),
-        "audit" => Invocation::Access(access::audit_task(flags, environment)),
+        "backup" => Invocation::Files(backup::task(name, flags, environment)),
+        "health" => Invocation::Health(health::task(flags, environment)),
+        "cluster" | "status" => Invocation::Cluster(cluster::administration(flags, environment)),
+        "login" | "logout" | "whoami" | "version" => {
+            Invocation::Session(session::task(name, flags, environment))
+        }
+        "auth" | "user" | "role" | "token" | "issuer" => {
+            Invocation::Access(access::task(name, flags, environment))
+        }
+        "audit" => Invocation::Access(audit::task(flags, environment)),
         "access" => Invocation::Access(import::task(flags, environment)),
         "migrate" => Invocation::Migrate(migrate::task(flags, environment)),
-        "config" | "service" | "namespace" | "apply" => {
-            Invocation::Data(data::task(name, flags, environment))
-        }
-        _ => Invocation::Access(access::task(name, flags, environment)),
+        _ => Invocation::Data(data::task(name, flags, environment)),
     }
 }
 
-/// What a shell needs to complete words.
+/// Returns the completion script for a shell.
 pub(crate) fn completion(shell: Shell) -> Vec<u8> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut command(), "quorate", &mut text);
@@ -109,61 +132,35 @@ fn gather(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> S
     Settings::gather(flag, &environment, file.as_deref())
 }
 
-fn question(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> HealthQuestion {
-    let text = |key| flags.get_one::<String>(key).cloned();
-    let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
-    HealthQuestion {
-        http: text("http"),
-        data_dir: text("data_dir")
-            .or_else(|| variable("QUORATE_DATA_DIR"))
-            .unwrap_or_else(|| "./quorate-data".to_owned())
-            .into(),
-        timeout: flags.get_one("timeout").copied().unwrap_or(Duration::from_secs(2)),
-    }
-}
-
 fn command() -> Command {
-    Command::new("quorate")
+    let root = Command::new("quorate")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("Configuration server: three nodes agree on every write, clients speak to any")
+        .about("Nacos-compatible configuration and service discovery server")
+        .after_help(
+            "Run `quorate COMMAND --help` for the options of a command. Connection options such as \
+             --server, and -o json, can come before or after the command.\n\
+             `snapshot save` and `snapshot restore` are accepted for `backup` and `restore`, and \
+             `gray` for `config gray`.",
+        )
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(serve::command())
-        .subcommand(health())
         .subcommands(data::commands())
-        .subcommand(cluster::command())
+        .subcommand(health::command())
+        .subcommands(cluster::commands())
+        .subcommands(backup::commands())
         .subcommands(access::commands())
-        .subcommand(import::command())
+        .subcommand(audit::command())
         .subcommand(migrate::command())
-        .subcommand(access::audit())
-        .subcommands(cluster::file_commands())
-}
-
-fn health() -> Command {
-    Command::new("health")
-        .about("Exits 0 when a node is ready to serve, else 1; for probes")
-        .arg(
-            Arg::new("http")
-                .long("http")
-                .value_name("HOST:PORT")
-                .conflicts_with("data_dir")
-                .help("Its HTTP address [default: 127.0.0.1 and the port in the data directory]"),
-        )
-        .arg(Arg::new("data_dir").long("data-dir").value_name("DIR").help(
-            "Its data directory, whose ports.json is read [env: QUORATE_DATA_DIR] [default: \
-             ./quorate-data]",
-        ))
-        .arg(
-            Arg::new("timeout")
-                .long("timeout")
-                .value_name("DURATION")
-                .value_parser(crate::config::probe_timeout)
-                .help("How long it may take to answer, 1ms to 1h [default: 2s]"),
-        )
+        .subcommand(import::command())
+        .subcommands(session::commands());
+    output::with_output_flag(root)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::config::Config;
 
@@ -178,18 +175,9 @@ mod tests {
     use crate::config::settings::default_of;
 
     fn serve(words: &[&str], environment: &[(&str, &str)]) -> Config {
-        match parse(&[&["serve"], words].concat(), environment).expect("known flags") {
-            Invocation::Serve(settings) => Config::from_settings(settings).expect("good settings"),
-            other @ (Invocation::Health(_)
-            | Invocation::Cluster(_)
-            | Invocation::Access(_)
-            | Invocation::Data(_)
-            | Invocation::Migrate(_)
-            | Invocation::Complete(_)
-            | Invocation::Files(_)) => {
-                panic!("{other:?}")
-            }
-        }
+        let invocation = parse(&[&["serve"], words].concat(), environment).expect("known flags");
+        let Invocation::Serve(settings) = invocation else { panic!("{invocation:?}") };
+        Config::from_settings(settings).expect("valid settings")
     }
 
     #[test]
@@ -204,7 +192,7 @@ mod tests {
         assert_eq!(config.data_dir.to_str(), Some("c"));
         assert_eq!(config.log, "error");
         assert_eq!(config.raft.heartbeat, Duration::from_millis(31));
-        // --config wins over QUORATE_CONFIG; an empty variable is an unset one.
+        // --config wins over QUORATE_CONFIG; an empty variable counts as unset.
         let environment = [("QUORATE_CONFIG", "/nowhere"), ("QUORATE_LOG", "")];
         assert_eq!(serve(&["--config", file], &environment).log, "warn");
         assert_eq!(
@@ -213,9 +201,9 @@ mod tests {
         );
     }
 
-    /// What the image starts by itself is reached through published ports; settings win over it.
+    /// The image's default command must be reachable through published ports, unless a setting overrides it.
     #[test]
-    fn the_image_starts_a_node_that_others_reach() {
+    fn image_default_command_listens_on_all_interfaces() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/Dockerfile");
         let text = std::fs::read_to_string(path).unwrap();
         let command = text.lines().find_map(|line| line.strip_prefix("CMD ")).unwrap();
@@ -234,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_needs_no_value() {
+    fn boolean_flag_needs_no_value() {
         let peers = ["--peers", "127.0.0.1:7848,b:7848"];
         for (words, expected) in [
             (vec!["--join-only"], true),
@@ -249,35 +237,43 @@ mod tests {
     }
 
     #[test]
-    fn health_finds_its_node() {
-        let question = |words: &[&str], environment: &[(&str, &str)]| match parse(
-            &[&["health"], words].concat(),
-            environment,
-        )
-        .expect("known flags")
-        {
-            Invocation::Health(question) => question,
-            other @ (Invocation::Serve(_)
-            | Invocation::Cluster(_)
-            | Invocation::Access(_)
-            | Invocation::Data(_)
-            | Invocation::Migrate(_)
-            | Invocation::Complete(_)
-            | Invocation::Files(_)) => {
-                panic!("{other:?}")
-            }
+    fn health_prefers_own_node_to_server_variable() {
+        let health = |words: &[&str], environment: &[(&str, &str)]| {
+            let invocation = parse(&[&["health"], words].concat(), environment).unwrap();
+            let Invocation::Health(check) = invocation else { panic!("{invocation:?}") };
+            check
         };
-        let asked = question(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
-        assert_eq!(asked.http.as_deref(), Some("127.0.0.1:1"));
-        assert_eq!(asked.timeout, Duration::from_millis(300));
-        assert_eq!(question(&[], &[]).data_dir.to_str(), Some("./quorate-data"));
-        let environment = [("QUORATE_DATA_DIR", "e")];
-        assert_eq!(question(&[], &environment).data_dir.to_str(), Some("e"));
-        assert_eq!(question(&["--data-dir", "d"], &environment).data_dir.to_str(), Some("d"));
+        let check = health(&["--http", "127.0.0.1:1", "--timeout", "300ms"], &[]);
+        assert_eq!(check.server.as_deref(), Some("127.0.0.1:1"));
+        assert_eq!(check.timeout, Duration::from_millis(300));
+        assert_eq!(health(&[], &[]).reach.data_dir.to_str(), Some("./quorate-data"));
+        let both = [("QUORATE_DATA_DIR", "e"), ("QUORATE_SERVER", "s")];
+        assert_eq!(health(&[], &both).reach.data_dir.to_str(), Some("e"));
+        assert_eq!(health(&["--data-dir", "d"], &both).reach.data_dir.to_str(), Some("d"));
+        assert_eq!(health(&[], &both).server, None);
+        assert_eq!(health(&[], &both[1..]).server.as_deref(), Some("s"));
+        assert_eq!(health(&["--server", "f"], &both).server.as_deref(), Some("f"));
     }
 
     #[test]
-    fn refuses_what_it_does_not_know() {
+    fn output_flag_sets_json_in_any_position() {
+        for (line, expected) in [
+            ("-o json config ls", true),
+            ("config -o json ls", true),
+            ("config ls --output=json", true),
+            ("config ls --json -o json", true),
+            ("config --json ls", true),
+            ("config ls -o table", false),
+            ("config ls", false),
+        ] {
+            let words: Vec<_> = line.split(' ').chain(["--server", "127.0.0.1:1"]).collect();
+            let Invocation::Data(task) = parse(&words, &[]).unwrap() else { panic!("{line}") };
+            assert_eq!(task.is_json, expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn invalid_arguments_are_rejected() {
         for (words, expected) in [
             (vec![], ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),
             (vec!["--help"], ErrorKind::DisplayHelp),
@@ -285,6 +281,12 @@ mod tests {
             (vec!["server"], ErrorKind::InvalidSubcommand),
             (vec!["serve", "--port", "1"], ErrorKind::UnknownArgument),
             (vec!["serve", "--peers"], ErrorKind::InvalidValue),
+            (vec!["status", "--json", "-o", "table"], ErrorKind::ArgumentConflict),
+            (vec!["status", "-o", "yaml"], ErrorKind::InvalidValue),
+            (vec!["status", "--server", ""], ErrorKind::InvalidValue),
+            (vec!["backup", "list"], ErrorKind::ValueValidation),
+            (vec!["backup", "restore"], ErrorKind::MissingRequiredArgument),
+            (vec!["role", "add", "r", "dev:*:*"], ErrorKind::MissingRequiredArgument),
             (vec!["health", "--timeout", "soon"], ErrorKind::ValueValidation),
         ] {
             let error = parse(&words, &[]).expect_err("should be refused");

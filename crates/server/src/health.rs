@@ -1,140 +1,160 @@
-//! `quorate health`: sends one readiness request, for container probes.
+//! `quorate health`: sends a readiness request to each given node, mainly for container probes.
 //!
-//! Like a kubelet probe, the request ignores proxy variables, because it tests this node and not the
-//! route to it. Only the response headers are read.
+//! Like a kubelet probe, the request ignores proxy variables, because it tests the node and not the
+//! route to it. It carries no credentials, and only the response headers are read.
 
 use std::io::{self, Write};
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use anyhow::Error;
 use bytes::Bytes;
 use hyper::Method;
+use rustls::ClientConfig;
+use serde::Serialize;
+use serde_json::json;
 
+use crate::administer::client::Reach;
+use crate::administer::endpoints::{Endpoint, Endpoints, node_addresses};
+use crate::administer::show;
 use crate::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
 };
 
-/// Which node to ask, and how long to wait.
+/// A `quorate health` command.
 #[derive(Debug)]
-pub(crate) struct HealthQuestion {
-    /// `HOST:PORT` of its HTTP listener; `None`: this machine, at the port in `data_dir`.
-    pub(crate) http: Option<String>,
-    /// Where `ports.json` is, when `http` is `None`.
-    pub(crate) data_dir: PathBuf,
-    /// For all of it together: resolving aside, which the system bounds.
+pub(crate) struct HealthCheck {
+    /// The server URLs. `None` selects the node that uses `reach.data_dir`.
+    pub(crate) server: Option<String>,
+    /// The data directory and the TLS files.
+    pub(crate) reach: Reach,
+    /// Timeout for each node.
     pub(crate) timeout: Duration,
+    pub(crate) is_json: bool,
 }
 
-impl HealthQuestion {
-    /// Asks, says the answer and what is wrong on the standard error, and makes it an exit code.
+/// The result for one node.
+#[derive(Debug, Default, Serialize)]
+struct NodeHealth {
+    /// `None` if the node could not be located.
+    address: Option<String>,
+    ready: bool,
+    error: Option<String>,
+    /// The node's active alarms.
+    problems: Vec<String>,
+}
+
+impl NodeHealth {
+    fn text(&self) -> String {
+        let state = if self.ready { "ready" } else { "not ready" };
+        let parts = [Some(state), self.address.as_deref(), self.error.as_deref()];
+        let line = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
+        self.problems.iter().fold(line, |text, problem| format!("{text}\nproblem: {problem}"))
+    }
+}
+
+impl HealthCheck {
+    /// Checks the nodes, and returns exit code 0 if all are ready. Text goes to standard error and
+    /// JSON to standard output.
     pub(crate) fn run(&self) -> ExitCode {
-        let (line, code) = match self.ask() {
-            Ok(line) => (line, ExitCode::SUCCESS),
-            Err(reason) => (format!("not ready: {reason}"), ExitCode::FAILURE),
-        };
-        // The exit code is the answer; nobody may be left to read the line.
-        drop(writeln!(io::stderr().lock(), "{line}"));
-        code
+        let nodes = self.check_all().unwrap_or_else(|error| {
+            vec![NodeHealth { error: Some(format!("{error:#}")), ..NodeHealth::default() }]
+        });
+        let ready = nodes.iter().all(|node| node.ready);
+        if self.is_json {
+            show::print(&format!("{:#}\n", json!({"ready": ready, "nodes": nodes})));
+        } else {
+            for node in &nodes {
+                // The exit code carries the result even if standard error is closed.
+                drop(writeln!(io::stderr().lock(), "{}", show::harmless(&node.text())));
+            }
+        }
+        if ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    fn ask(&self) -> Result<String, String> {
-        let targets = self.targets()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
+    fn check_all(&self) -> anyhow::Result<Vec<NodeHealth>> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let nodes = runtime.block_on(async {
+            let Some(server) = &self.server else { return Ok(vec![self.check_local().await?]) };
+            let endpoints = Endpoints::parse(server)?;
+            let tls = self.reach.tls(&endpoints).map_err(Error::msg)?;
+            let checks = endpoints.nodes.iter().map(|node| check(node, tls.clone(), self.timeout));
+            Ok(futures_util::future::join_all(checks).await)
+        });
+        // A DNS lookup that timed out must not delay the exit.
+        runtime.shutdown_background();
+        nodes
+    }
+
+    /// Checks the node of the data directory. If only its port is known, tries IPv4 and then IPv6.
+    async fn check_local(&self) -> anyhow::Result<NodeHealth> {
         let started = Instant::now();
-        let mut failure = "no address to ask".to_owned();
-        for target in targets {
-            let timeout = self.timeout.saturating_sub(started.elapsed());
-            failure = match runtime.block_on(request_readiness(target, timeout)) {
-                Ok(response) => {
-                    let problems = problems(&response);
-                    return match response.status().as_u16() {
-                        200 => Ok(format!("ready: {target}{problems}")),
-                        status => Err(format!("{target} answered {status}{problems}")),
-                    };
+        let mut first_failure = None;
+        for address in node_addresses(&self.reach.data_dir)? {
+            for node in Endpoints::parse(&address.to_string())?.nodes {
+                let health =
+                    check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
+                if health.ready {
+                    return Ok(health);
                 }
-                Err(HttpError::Timeout(_)) => format!("{target}: timed out"),
-                Err(error @ HttpError::Connect(_)) => {
-                    format!(
-                        "{target}: {error}: start the node, or name another by --http HOST:PORT"
-                    )
-                }
-                Err(error) => format!("{target}: {error}"),
-            };
+                first_failure.get_or_insert(health);
+            }
         }
-        Err(failure)
+        Ok(first_failure.unwrap_or_default())
     }
+}
 
-    fn targets(&self) -> Result<Vec<SocketAddr>, String> {
-        if let Some(http) = &self.http {
-            let found = http.to_socket_addrs().map_err(|error| format!("{http}: {error}"))?;
-            return Ok(found.collect());
+async fn check(node: &Endpoint, tls: Option<ClientConfig>, timeout: Duration) -> NodeHealth {
+    let response = request_readiness(node, tls, timeout).await;
+    let error = match response.as_ref().map(|response| response.status().as_u16()) {
+        Ok(200) => None,
+        Ok(404) => Some("HTTP status 404 (check the path in the server URL)".to_owned()),
+        Ok(status) => Some(format!("HTTP status {status}")),
+        Err(HttpError::Timeout(_)) => Some("timed out".to_owned()),
+        Err(error @ HttpError::Connect(_)) => {
+            Some(format!("{error} (start the node, or select another with --server)"))
         }
-        addresses(&self.data_dir)
+        Err(error) => Some(error.to_string()),
+    };
+    NodeHealth {
+        address: Some(format!("{}{}", node.address, node.prefix)),
+        ready: error.is_none(),
+        error,
+        problems: response.as_ref().map(problems).unwrap_or_default(),
     }
 }
 
 async fn request_readiness(
-    target: SocketAddr,
+    node: &Endpoint,
+    tls: Option<ClientConfig>,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let url = Url::parse(&format!("http://{target}/v1/console/health/readiness"))
+    // This route is served both at the root and below the context path.
+    let url = Url::parse(&format!("{}/v1/console/health/readiness", node.url()))
         .map_err(|error| HttpError::Setup(error.to_string()))?;
     let proxies = ProxySettings::default();
-    let client =
-        HttpClient::new(HttpClientOptions { tls: None, proxies, connect_timeout: timeout })?;
+    let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout: timeout })?;
     let headers = vec![("connection", "close")];
     client
         .send(HttpRequest { method: Method::GET, url, headers, body: Bytes::new(), timeout })
         .await
 }
 
-/// Formats the alarms in the `quorate-problem` headers, one per line.
-fn problems(response: &HttpResponse) -> String {
+/// Returns the alarms in the `quorate-problem` headers.
+fn problems(response: &HttpResponse) -> Vec<String> {
     let values = response.headers().get_all("quorate-problem").iter();
-    values
-        .map(|value| format!("\nproblem: {}", String::from_utf8_lossy(value.as_bytes())))
-        .collect()
-}
-
-/// Where the node of a data directory answers, as it has written there.
-pub(crate) fn addresses(data_dir: &Path) -> Result<Vec<SocketAddr>, String> {
-    let path = data_dir.join("ports.json");
-    let shown = path.display();
-    let text = std::fs::read_to_string(&path).map_err(|error| {
-        if error.kind() == io::ErrorKind::NotFound {
-            let dir = data_dir.display();
-            format!("no node was started in {dir}: write its --data-dir, or --http HOST:PORT")
-        } else {
-            format!("{shown}: {error}")
-        }
-    })?;
-    let ports: serde_json::Value =
-        serde_json::from_str(&text).map_err(|error| format!("{shown}: {error}"))?;
-    let address = ports.get("httpAddress").and_then(serde_json::Value::as_str);
-    if let Some(address) = address.and_then(|address| address.parse().ok()) {
-        return Ok(vec![address]);
-    }
-    let port = ports.get("http").and_then(serde_json::Value::as_u64);
-    let port = port.and_then(|port| u16::try_from(port).ok());
-    let port = port.ok_or_else(|| format!("{shown} names no http port"))?;
-    Ok(vec![
-        SocketAddr::from(([127, 0, 0, 1], port)),
-        SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], port)),
-    ])
+    values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::Read;
-    use std::net::TcpListener;
+    use std::net::{SocketAddr, TcpListener};
 
     use super::*;
 
-    /// Answers one request with `pieces`, each in a packet of its own if the system likes; then
-    /// closes, or keeps the connection open until the asker leaves.
+    /// Responds to one request with `pieces`, written separately. Then closes the connection, or keeps
+    /// it open until the client disconnects.
     fn serve_once(pieces: &'static [&'static str], close: bool) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -158,17 +178,36 @@ mod tests {
         address
     }
 
-    fn ask(http: Option<String>, data_dir: &str) -> Result<String, String> {
-        let timeout = Duration::from_secs(3);
-        HealthQuestion { http, data_dir: data_dir.into(), timeout }.ask()
+    fn ask(server: Option<String>, data_dir: &str) -> Result<String, String> {
+        let reach = Reach {
+            server: String::new(),
+            ca_file: None,
+            certificate_file: None,
+            key_file: None,
+            secret_file: None,
+            token_file: None,
+            token: None,
+            username: None,
+            data_dir: data_dir.into(),
+            logins_file: None,
+            allows_saved_login: false,
+        };
+        let check = HealthCheck { server, reach, timeout: Duration::from_secs(3), is_json: false };
+        let node = check.check_all().map_err(|error| error.to_string())?.remove(0);
+        let text = node.text();
+        if node.ready {
+            Ok(text)
+        } else {
+            Err(text.strip_prefix("not ready: ").unwrap().to_owned())
+        }
     }
 
     #[test]
-    fn takes_the_status_for_the_answer() {
+    fn health_reports_status_and_alarms() {
         let cases: &[(&'static [&'static str], Result<&str, &str>)] = &[
             (&["HTTP/1.1 200 OK\r\n\r\nOK"], Ok("ready: AT")),
             (&["HTTP", "/1.1 2", "00 \r\n\r\n"], Ok("ready: AT")),
-            (&["HTTP/1.1 503 \r\n\r\nno leader"], Err("AT answered 503")),
+            (&["HTTP/1.1 503 \r\n\r\nno leader"], Err("AT: HTTP status 503")),
             (
                 &[
                     "HTTP/1.1 200 OK\r\nquorate-problem: a: b\r\nA: b\r",
@@ -176,7 +215,10 @@ mod tests {
                 ],
                 Ok("ready: AT\nproblem: a: b"),
             ),
-            (&["HTTP/1.1 500 \r\nQuorate-Problem: x\r\n\r\n"], Err("AT answered 500\nproblem: x")),
+            (
+                &["HTTP/1.1 500 \r\nQuorate-Problem: x\r\n\r\n"],
+                Err("AT: HTTP status 500\nproblem: x"),
+            ),
             (
                 &["SSH-2.0-OpenSSH_9"],
                 Err("AT: no valid HTTP response: invalid HTTP version parsed"),
@@ -195,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_no_longer_than_told() {
+    fn health_times_out_on_incomplete_response() {
         let address = serve_once(&["HTTP/1.1 "], false);
         let started = Instant::now();
         let answer = ask(Some(address.to_string()), "");
@@ -204,20 +246,18 @@ mod tests {
     }
 
     #[test]
-    fn finds_the_port_in_the_data_directory() {
+    fn health_finds_port_in_data_directory() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
         assert_eq!(
             ask(None, path),
-            Err(format!(
-                "no node was started in {path}: write its --data-dir, or --http HOST:PORT"
-            ))
+            Err(format!("no node was started in {path}: pass --data-dir or --server"))
         );
         let address = serve_once(&["HTTP/1.1 200 \r\n\r\n"], true);
         let ports = format!("{{\"http\":{},\"grpc\":1,\"peer\":1}}", address.port());
         std::fs::write(directory.path().join("ports.json"), ports).unwrap();
         assert_eq!(ask(None, path), Ok(format!("ready: {address}")));
         std::fs::write(directory.path().join("ports.json"), "{}").unwrap();
-        assert!(ask(None, path).unwrap_err().ends_with("names no http port"));
+        assert!(ask(None, path).unwrap_err().ends_with("has no HTTP port"));
     }
 }

@@ -1,4 +1,4 @@
-//! The binary `quorate`: flags → configuration → run.
+//! The `quorate` binary: parses the command line, then runs a node or a CLI command.
 
 mod access;
 mod administer;
@@ -44,26 +44,27 @@ use crate::cli::Invocation;
 use crate::config::Config;
 use crate::run::NodeEnd;
 
-/// Held polls cost less with it than with the system's allocator (docs/decisions).
+/// Pending long polls use less memory with jemalloc than with the system allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     match cli::invocation() {
-        Invocation::Health(question) => question.run(),
+        Invocation::Health(check) => check.run(),
+        Invocation::Session(task) => task.run(),
         Invocation::Cluster(administration) => administration.run(),
         Invocation::Access(task) => task.run(),
         Invocation::Data(task) => task.run(),
         Invocation::Migrate(task) => task.run(),
         Invocation::Files(task) => task.run(),
         Invocation::Complete(shell) => {
-            // A reader that left has what it wanted.
+            // A closed pipe, as with `| head`, is not an error.
             drop(io::stdout().lock().write_all(&cli::completion(shell)));
             ExitCode::SUCCESS
         }
         Invocation::Serve(settings) => match Config::from_settings(settings) {
             Ok(config) => serve(config),
-            Err(mistakes) => complain(&format!("settings are wrong:\n{mistakes}")),
+            Err(mistakes) => complain(&format!("invalid settings:\n{mistakes}")),
         },
     }
 }
@@ -79,36 +80,37 @@ fn serve(config: Config) -> ExitCode {
         .map_err(anyhow::Error::from)
         .and_then(|runtime| {
             let served = runtime.block_on(run::run(config));
-            // Nothing that is left may keep the process: everything was waited for by name.
+            // `run` has awaited every task that matters, so leftover tasks must not delay the exit.
             runtime.shutdown_background();
             served
         });
     match served {
         Ok(NodeEnd::Told) => ExitCode::SUCCESS,
-        Ok(NodeEnd::Anew) => complain(&format!("start it again by hand: {}", start_again())),
+        Ok(NodeEnd::Anew) => {
+            complain(&format!("cannot restart the node: {}; start it manually", start_again()))
+        }
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "quorate ends");
+            tracing::error!(error = format!("{error:#}"), "exiting after a fatal error");
             complain(&format!("{error:#}"))
         }
     }
 }
 
-/// This process becomes a fresh one, with the same id, arguments and environment. Returns only if it
-/// does not.
+/// Re-executes the binary with the same process ID, arguments and environment. Returns only on failure.
 fn start_again() -> io::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_else(|| OsString::from("quorate"));
     let arguments: Vec<_> = arguments.collect();
-    let become_it = |program: OsString| Command::new(program).arg0(&name).args(&arguments).exec();
+    let exec = |program: OsString| Command::new(program).arg0(&name).args(&arguments).exec();
     match std::env::current_exe() {
-        Ok(program) if program.exists() => become_it(program.into()),
-        // It was replaced on disk meanwhile: this one is still there.
-        Ok(_) | Err(_) => become_it(OsString::from("/proc/self/exe")),
+        Ok(program) if program.exists() => exec(program.into()),
+        // The file was replaced or deleted, but the running binary is still available here.
+        Ok(_) | Err(_) => exec(OsString::from("/proc/self/exe")),
     }
 }
 
 fn complain(text: &str) -> ExitCode {
-    // With stderr closed there is nobody to tell; the exit code still does.
+    // The exit code reports the failure even if standard error is closed.
     drop(writeln!(std::io::stderr().lock(), "quorate: {text}"));
     ExitCode::FAILURE
 }

@@ -1,30 +1,32 @@
-//! `quorate user`, `role`, `token`, `issuer` and `auth`: who may do what, asked and changed at a running node.
+//! Runs `quorate user`, `role`, `token`, `issuer`, `auth` and `audit`.
 
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::{Reach, Remote};
 use super::data::saved;
 use super::import::ImportTask;
+use super::session::Identity;
 use super::show::{self, complain, row, table};
-use super::{audit, finish, good};
+use super::{Printout, audit, finish, good};
 use crate::text::date::iso8601;
 use crate::text::pairs::encoded;
 
-/// Where a password comes from.
+/// The source of a password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Password {
     OfFile(PathBuf),
-    /// The server makes an API token.
+    /// The server generates an API token that serves as the password.
     Generated,
     Asked,
 }
 
-/// What is shown.
+/// The kind of records to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AccessListing {
     Users,
@@ -35,29 +37,48 @@ pub(crate) enum AccessListing {
     Status,
 }
 
-/// What to do, at which node.
+/// A change of access control, with the messages for its outcomes.
+#[derive(Debug)]
+pub(crate) struct AccessChange {
+    /// The request body, without the password.
+    pub(crate) body: Value,
+    pub(crate) password: Option<Password>,
+    /// The confirmation, such as `created user "ci"`.
+    pub(crate) success: String,
+    /// The error if the server reports that there was nothing to remove.
+    pub(crate) not_found: String,
+}
+
+/// An access control command.
 #[derive(Debug)]
 pub(crate) enum AccessTask {
+    /// Lists records, or only the one that has the name or ID in `only`.
     Show {
         reach: Reach,
         is_json: bool,
         shown: AccessListing,
+        only: Option<String>,
     },
     Change {
         reach: Reach,
         is_json: bool,
-        change: Value,
-        password: Option<Password>,
+        change: AccessChange,
     },
-    /// Who did what.
+    /// Creates a role that has no permissions.
+    CreateRole {
+        reach: Reach,
+        is_json: bool,
+        role: String,
+    },
+    /// Queries the audit log.
     Audit {
         reach: Reach,
         is_json: bool,
         query: String,
     },
-    /// Takes over who may do what in a Nacos cluster.
+    /// Imports the users, roles and permissions of a Nacos cluster.
     Import(ImportTask),
-    /// Whether the log of it is whole.
+    /// Verifies the hash chains of the audit log.
     CheckAudit {
         reach: Reach,
         is_json: bool,
@@ -67,66 +88,141 @@ pub(crate) enum AccessTask {
 pub(super) const PATH: &str = "/quorate/v1/access";
 
 impl AccessTask {
-    /// Asks, prints, and makes the answer an exit code: 0 done, 1 not.
+    /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(self) -> ExitCode {
         finish(self.perform())
     }
 
-    async fn perform(self) -> Result<String, String> {
-        match self {
-            Self::Show { reach, is_json, shown } => {
-                let path = match shown {
-                    AccessListing::Refusals => format!("{PATH}/refusals"),
-                    // Nodes of earlier releases pass over the question.
-                    AccessListing::Tokens => format!("{PATH}?uses=true"),
-                    AccessListing::Users
-                    | AccessListing::Roles
-                    | AccessListing::Issuers
-                    | AccessListing::Status => PATH.to_owned(),
-                };
-                let answer = good(&Remote::open(&reach)?.get(&path).await?)?;
-                if let Some(silent @ 1..) = answer["silentNodes"].as_u64() {
-                    complain(&format!("{silent} nodes did not answer: theirs are not among these"));
-                }
-                Ok(if is_json { format!("{answer:#}\n") } else { text_of(&answer, shown) })
+    async fn perform(self) -> Result<Printout, String> {
+        let text = match self {
+            Self::Show { reach, is_json, shown, only } => {
+                list(&Remote::open(&reach)?, is_json, shown, only.as_deref()).await?
             }
             Self::Audit { reach, is_json, query } => {
                 let path = format!("/quorate/v1/audit?{query}");
                 let answer = good(&Remote::open(&reach)?.get(&path).await?)?;
-                Ok(if is_json { format!("{answer:#}\n") } else { audit::listed(&answer) })
+                if is_json { format!("{answer:#}\n") } else { audit::listed(&answer) }
             }
-            Self::Import(task) => task.perform().await,
+            Self::Import(task) => task.perform().await?,
             Self::CheckAudit { reach, is_json } => {
                 let answer = good(&Remote::open(&reach)?.get("/quorate/v1/audit/check").await?)?;
-                let text = if is_json { format!("{answer:#}\n") } else { audit::checked(&answer) };
-                if answer["isWhole"] == true { Ok(text) } else { Err(text.trim_end().to_owned()) }
+                let healthy = answer["isWhole"] == true;
+                if is_json {
+                    return Ok(Printout { text: format!("{answer:#}\n"), healthy });
+                }
+                let text = audit::checked(&answer);
+                if !healthy {
+                    return Err(text.trim_end().to_owned());
+                }
+                text
             }
-            Self::Change { reach, is_json, mut change, password } => {
-                let server = Remote::open(&reach)?;
-                if let Some(password) = password.map(read_password).transpose()?.flatten()
-                    && let Some(wanted) = change.as_object_mut()
-                {
-                    wanted.values_mut().for_each(|it| it["password"] = json!(password));
-                }
-                let answer = good(&server.post(PATH, &change).await?)?;
-                if answer["done"] == false {
-                    return Err("there is no such thing to take away: see what there is with list"
-                        .to_owned());
-                }
-                for warning in answer["warnings"].as_array().into_iter().flatten() {
-                    complain(&show::text(warning));
-                }
-                if let Some(notice) = revocation_notice(&change) {
-                    complain(&notice);
-                }
-                Ok(match answer["secret"].as_str() {
-                    _ if is_json => format!("{answer:#}\n"),
-                    Some(secret) => format!("{secret}\n"),
-                    None => done(&change),
-                })
+            Self::Change { reach, is_json, change } => {
+                apply(&Remote::open(&reach)?, is_json, change).await?
             }
-        }
+            Self::CreateRole { reach, is_json, role } => {
+                create_role(&Remote::open(&reach)?, is_json, &role).await?
+            }
+        };
+        Ok(text.into())
     }
+}
+
+async fn list(
+    server: &Remote,
+    is_json: bool,
+    shown: AccessListing,
+    only: Option<&str>,
+) -> Result<String, String> {
+    let (noun, key, suffix) = match shown {
+        AccessListing::Users => ("user", "name", ""),
+        AccessListing::Roles => ("role", "name", ""),
+        // Older releases ignore this parameter.
+        AccessListing::Tokens => ("token", "id", "?uses=true"),
+        AccessListing::Issuers => ("issuer", "name", ""),
+        AccessListing::Refusals => ("refusal", "", "/refusals"),
+        AccessListing::Status => ("", "", ""),
+    };
+    let answer = good(&server.get(&format!("{PATH}{suffix}")).await?)?;
+    if let Some(count @ 1..) = answer["silentNodes"].as_u64() {
+        complain(&format!("warning: the list is incomplete: {count} of the nodes did not respond"));
+    }
+    let Some(name) = only else {
+        return Ok(if is_json { format!("{answer:#}\n") } else { text_of(&answer, shown) });
+    };
+    let field = format!("{noun}s");
+    let record = answer[&field].as_array().into_iter().flatten().find(|it| it[key] == name);
+    let record =
+        record.ok_or_else(|| format!("{noun} {name:?} not found: see `quorate {noun} list`"))?;
+    Ok(if is_json { format!("{record:#}\n") } else { text_of(&json!({field: [record]}), shown) })
+}
+
+async fn apply(server: &Remote, is_json: bool, change: AccessChange) -> Result<String, String> {
+    let AccessChange { mut body, password, success, not_found } = change;
+    if let Some(password) = password.map(read_password).transpose()?.flatten()
+        && let Some(fields) = body.as_object_mut()
+    {
+        fields.values_mut().for_each(|it| it["password"] = json!(password));
+    }
+    let answer = good(&server.post(PATH, &body).await?)?;
+    if answer["done"] == false {
+        return Err(not_found);
+    }
+    let warnings = answer["warnings"].as_array().into_iter().flatten();
+    let mut warnings: Vec<_> = warnings.map(show::text).collect();
+    warnings.extend(revocation_notice(&body));
+    if let Some(resource) = body["grant"]["resource"].as_str() {
+        warnings.extend(unknown_namespace(server, resource).await);
+    }
+    for warning in warnings {
+        complain(&format!("warning: {warning}"));
+    }
+    Ok(match answer["secret"].as_str() {
+        _ if is_json => format!("{answer:#}\n"),
+        // Scripts capture the token, so it is the only output.
+        Some(secret) => format!("{secret}\n"),
+        None => format!("{}\n{}", show::harmless(&success), redirect_uris(&body)),
+    })
+}
+
+/// Creates an empty role with an import, the only operation of the API that can do so.
+async fn create_role(server: &Remote, is_json: bool, role: &str) -> Result<String, String> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct ImportReport {
+        taken: Vec<String>,
+        not_understood: Vec<String>,
+    }
+    let request = json!({"import": {"roles": [{"name": role}]}});
+    let report: ImportReport =
+        serde_json::from_value(good(&server.post(PATH, &request).await?)?)
+            .map_err(|error| format!("unexpected response from {PATH}: {error}"))?;
+    if let Some(reason) = report.not_understood.first() {
+        return Err(format!("cannot create {reason}"));
+    }
+    if report.taken.is_empty() {
+        return Err(format!("role {role:?} already exists"));
+    }
+    if is_json {
+        return Ok(format!("{:#}\n", json!({"done": true})));
+    }
+    Ok(format!("created role {role:?}; add permissions with `quorate role grant`\n"))
+}
+
+/// Returns a warning if a permission's resource names a namespace that does not exist.
+async fn unknown_namespace(server: &Remote, resource: &str) -> Option<String> {
+    let (namespace, _) = resource.trim().split_once(':')?;
+    if namespace.is_empty() || namespace.contains('*') {
+        return None;
+    }
+    // The grant has succeeded, so a failed lookup only omits the warning.
+    let known = Identity::fetch(server).await.ok()?.namespaces;
+    // The server already warns about an ID that differs only in letter case.
+    (!known.keys().any(|id| id.eq_ignore_ascii_case(namespace))).then(|| {
+        format!(
+            "namespace {namespace:?} does not exist. Permissions use the namespace ID, not the \
+             display name: see `quorate namespace list`"
+        )
+    })
 }
 
 /// Returns the warning about running clients after a change that revokes login tokens.
@@ -144,21 +240,21 @@ fn revocation_notice(change: &Value) -> Option<String> {
     }
 }
 
-/// A time that is so many milliseconds since 1970 as many times.
+/// Formats a Unix timestamp whose unit is `milliseconds` long.
 fn date(value: &Value, milliseconds: u64) -> String {
     let at = value.as_u64().map(|it| it.saturating_mul(milliseconds));
     at.map_or_else(|| "-".to_owned(), iso8601)
 }
 
-/// What is said of a change without a secret.
-fn done(change: &Value) -> String {
+/// Returns the instructions that follow the creation of an issuer for single sign-on.
+fn redirect_uris(change: &Value) -> String {
     let issuer = &change["addIssuer"];
     if issuer["isForLogin"] != true {
-        return "done\n".to_owned();
+        return String::new();
     }
     let name = encoded(issuer["name"].as_str().unwrap_or_default());
     format!(
-        "done; now let that issuer send people back to these two, with your console's address for NODE:\n  \
+        "Register these redirect URIs with the provider. Replace NODE with the address of your console:\n  \
          https://NODE/console/login\n  https://NODE/console/login/{name}\n"
     )
 }
@@ -197,12 +293,12 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
             }
         }
         AccessListing::Tokens => {
-            rows.push(row(["ID", "USER", "ROLES", "ENDS", "USED"]));
+            rows.push(row(["ID", "USER", "ROLES", "EXPIRES", "LAST USED"]));
             rows.extend(all("tokens").iter().map(|it| {
                 let roles = if it["roles"].is_null() { "all".into() } else { joined(&it["roles"]) };
-                // One that was replaced may count on for a while.
+                // A replaced password token has an expiry time during the overlap period.
                 let ends = if it["isPassword"] == true && it["until"].is_null() {
-                    "with the password".to_owned()
+                    "on password change".to_owned()
                 } else {
                     date(&it["until"], 1000)
                 };
@@ -218,7 +314,7 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
                 let claims = it["claims"].as_object().into_iter().flatten();
                 let claims = claims.map(|(name, want)| format!("{name}={}", show::text(want)));
                 let claims = claims.collect::<Vec<_>>().join(",");
-                let login = if it["isForLogin"] == true { "by browser" } else { "" };
+                let login = if it["isForLogin"] == true { "console" } else { "" };
                 row([&*name, &url, &audience, &claims, &joined(&it["roles"]), login])
             }));
         }
@@ -238,8 +334,8 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
             }));
         }
         AccessListing::Status => {
-            rows.push(row(["mode", answer["mode"].as_str().unwrap_or("not chosen")]));
-            rows.push(row(["here", &*show::text(&answer["here"])]));
+            rows.push(row(["mode", answer["mode"].as_str().unwrap_or("not set")]));
+            rows.push(row(["effect", &*show::text(&answer["here"])]));
             for key in ["users", "roles", "tokens"] {
                 rows.push(row([key, &*all(key).len().to_string()]));
             }
@@ -248,15 +344,15 @@ fn text_of(answer: &Value, shown: AccessListing) -> String {
     table(&rows)
 }
 
-/// `None`: the server is to make one.
+/// Reads a new password. Returns `None` if the server is to generate one.
 pub(super) fn read_password(password: Password) -> Result<Option<String>, String> {
     let text = match password {
         Password::Generated => return Ok(None),
         Password::OfFile(path) => saved::read(&path, None)?,
         Password::Asked => {
             let first = ask("Password: ")?;
-            if std::io::stdin().is_terminal() && ask("The same again: ")? != first {
-                return Err("the two are not the same".to_owned());
+            if std::io::stdin().is_terminal() && ask("Confirm password: ")? != first {
+                return Err("the passwords do not match".to_owned());
             }
             first
         }
@@ -264,7 +360,7 @@ pub(super) fn read_password(password: Password) -> Result<Option<String>, String
     Ok(Some(text.trim_end_matches(['\r', '\n']).to_owned()))
 }
 
-/// Reads a line, which a terminal does not show.
+/// Reads a line from standard input. On a terminal, shows `prompt` and disables echo.
 pub(super) fn ask(prompt: &str) -> Result<String, String> {
     let input = std::io::stdin();
     let before = if input.is_terminal() { tcgetattr(&input).ok() } else { None };
@@ -272,7 +368,7 @@ pub(super) fn ask(prompt: &str) -> Result<String, String> {
         drop(write!(std::io::stderr(), "{prompt}"));
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
-        // Where that fails the password is seen, and taken.
+        // If echo cannot be disabled, the password is still read.
         tcsetattr(&input, OptionalActions::Now, &silent).unwrap_or_default();
     }
     let mut line = String::new();
@@ -282,9 +378,12 @@ pub(super) fn ask(prompt: &str) -> Result<String, String> {
         drop(writeln!(std::io::stderr()));
     }
     match read {
-        Ok(0) => Err("there is no password: type it, or send it to standard input".to_owned()),
+        Ok(0) => {
+            Err("no password was given: type it at the prompt, or pipe it to standard input"
+                .to_owned())
+        }
         Ok(_) => Ok(line),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(format!("cannot read the password: {error}")),
     }
 }
 
@@ -293,8 +392,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_shown_as_tables() {
-        let answer = json!({"mode": "enforce", "here": "rights count",
+    fn listings_are_formatted_as_tables() {
+        let answer = json!({"mode": "enforce", "here": "enforced",
             "users": [{"name": "me", "isAdmin": true, "isDisabled": false, "hasPassword": true,
                 "roles": ["a", "b"]}],
             "roles": [{"name": "a", "permissions": [
@@ -310,9 +409,9 @@ mod tests {
             ),
             (
                 AccessListing::Tokens,
-                "ID  USER  ROLES  ENDS                           USED\n\
+                "ID  USER  ROLES  EXPIRES                        LAST USED\n\
                  1   me    all    2027-01-01T00:00:00.000+00:00  -\n\
-                 2   ci    a      with the password              -\n\
+                 2   ci    a      on password change             -\n\
                  3   ci    a      2027-01-01T00:00:00.000+00:00  -\n",
             ),
         ] {
@@ -323,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_of_files_lose_what_editors_add() {
+    fn password_file_is_stripped_of_bom_and_line_ending() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("password");
         std::fs::write(&path, "\u{feff}se cret\r\n").unwrap();

@@ -1,18 +1,18 @@
-//! The audit log as tables.
+//! Formats the results of `quorate audit` and `quorate audit verify`.
 
 use serde_json::Value;
 
-use super::show::{row, table, text};
+use super::show::{harmless, row, table, text};
 use crate::text::date::iso8601;
 
 fn all<'a>(answer: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
     answer[key].as_array().into_iter().flatten()
 }
 
-/// What cannot be seen here.
+/// Returns a note if the records of some nodes are missing.
 fn silent(answer: &Value) -> String {
     match answer["silentNodes"].as_u64() {
-        Some(count @ 1..) => format!("{count} nodes did not answer\n"),
+        Some(count @ 1..) => format!("incomplete: {count} of the nodes did not respond\n"),
         _ => String::new(),
     }
 }
@@ -29,7 +29,11 @@ pub(super) fn listed(answer: &Value) -> String {
         let [resource, outcome, count] = ["resource", "outcome", "count"].map(filled);
         rows.push(row([time, user, address, action, resource, outcome, count]));
     }
-    let more = if answer["isCut"] == true { "there are older ones: ask for less\n" } else { "" };
+    let more = if answer["isCut"] == true {
+        "older records are omitted: narrow the query with --since, --user or --refused\n"
+    } else {
+        ""
+    };
     format!("{}{more}{}", table(&rows), silent(answer))
 }
 
@@ -39,13 +43,13 @@ pub(super) fn checked(answer: &Value) -> String {
         let records = text(&checked["records"]);
         let said = match checked["fault"].as_str() {
             Some(fault) => format!("BROKEN after {records} records: {fault}"),
-            None => format!("whole, {records} records"),
+            None => format!("intact, {records} records"),
         };
         out.push_str(&format!("{name}: {said}\n"));
     };
-    tell("changes that all nodes know".to_owned(), &answer["changes"]);
+    tell("replicated log".to_owned(), &answer["changes"]);
     for node in all(answer, "nodes") {
         tell(format!("node {}", text(&node["node"])), node);
     }
-    out + &silent(answer)
+    harmless(&out) + &silent(answer)
 }

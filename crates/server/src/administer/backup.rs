@@ -1,5 +1,4 @@
-//! `quorate backup`, `quorate restore` and `quorate check`: the state of a cluster as a file, and
-//! data directories that no node uses.
+//! `quorate backup`, `restore` and `check`: backup files and the data directories of stopped nodes.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -9,78 +8,87 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use quorate_raft::restore::RevisionBump;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::client::{Reach, Remote};
-use super::{good, show};
+use super::{Printout, finish, good, show};
 use crate::data_dir::permissions;
 use crate::text::digits::hex;
 
-/// Bytes asked for at once.
+/// Size of each download request.
 const PART_BYTES: u64 = 4 << 20;
 
-/// What to do with files.
+/// A command that reads or writes a backup or a data directory.
 #[derive(Debug, Clone)]
-pub(crate) enum FileTask {
-    /// Fetch a backup from a running node.
-    Backup { reach: Reach, out: PathBuf },
-    /// Make a data directory of a backup.
+pub(crate) struct FileTask {
+    pub(crate) is_json: bool,
+    pub(crate) action: FileAction,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum FileAction {
+    /// Downloads a backup from a running node.
+    Backup { reach: Box<Reach>, out: PathBuf },
+    /// Creates a data directory from a backup.
     Restore { from: PathBuf, data_dir: PathBuf, bump_revision: Option<u64> },
-    /// Look a data directory over.
-    Check { data_dir: PathBuf },
+    /// Verifies a data directory or a backup file.
+    Check { path: PathBuf },
+}
+
+/// The result of a command in both output formats.
+struct Report {
+    text: String,
+    json: Value,
+    healthy: bool,
 }
 
 impl FileTask {
-    /// Does it, prints what was done, and makes that an exit code.
+    /// Runs the command, prints the result and returns the exit code.
     pub(crate) fn run(&self) -> ExitCode {
         permissions::restrict_new_files();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let done = runtime.map_err(|error| error.to_string()).and_then(|runtime| match self {
-            Self::Backup { reach, out } => {
-                runtime.block_on(backup(reach, out)).map(|text| (text, true))
-            }
-            Self::Restore { from, data_dir, bump_revision } => {
-                runtime.block_on(restore(from, data_dir, *bump_revision)).map(|text| (text, true))
-            }
-            Self::Check { data_dir } => check(data_dir),
-        });
-        match done {
-            Ok((text, healthy)) => {
-                show::print(&text);
-                if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-            }
-            Err(why) => {
-                show::complain(&why);
-                ExitCode::FAILURE
-            }
-        }
+        finish(async {
+            let Report { text, json, healthy } = match &self.action {
+                FileAction::Backup { reach, out } => backup(reach, out).await?,
+                FileAction::Restore { from, data_dir, bump_revision } => {
+                    restore(from, data_dir, *bump_revision).await?
+                }
+                FileAction::Check { path } if path.is_file() => verify_backup(path, path)?,
+                FileAction::Check { path } => check(path)?,
+            };
+            let text = if self.is_json { format!("{json:#}\n") } else { show::harmless(&text) };
+            Ok(Printout { text, healthy })
+        })
     }
 }
 
-async fn backup(reach: &Reach, out: &Path) -> Result<String, String> {
-    let mut beside = out.as_os_str().to_owned();
-    beside.push(".part");
-    let beside = PathBuf::from(beside);
-    let done = fetch(reach, out, &beside).await;
+async fn backup(reach: &Reach, out: &Path) -> Result<Report, String> {
+    if out.is_dir() {
+        return Err(format!("{} is a directory: give the name of a backup file", out.display()));
+    }
+    let mut temporary = out.as_os_str().to_owned();
+    temporary.push(".part");
+    let temporary = PathBuf::from(temporary);
+    let done = fetch(reach, out, &temporary).await;
     if done.is_err() {
-        // It may not have been begun.
-        drop(std::fs::remove_file(&beside));
+        // The file may not have been created.
+        drop(std::fs::remove_file(&temporary));
     }
     done
 }
 
-/// Writes it beside its place, and moves it there when it is whole.
-async fn fetch(reach: &Reach, out: &Path, beside: &Path) -> Result<String, String> {
+/// Downloads the backup to `temporary`, verifies it and renames it to `out`.
+async fn fetch(reach: &Reach, out: &Path, temporary: &Path) -> Result<Report, String> {
     let server = Remote::open(reach)?;
     let begun = good(&server.post("/quorate/v1/backup", &Value::Null).await?)?;
     let name = begun["name"].as_str().unwrap_or_default();
     let size = begun["sizeBytes"].as_u64().unwrap_or_default();
-    let said = |error: std::io::Error| format!("{}: {error}", out.display());
+    let failed = |error: std::io::Error| format!("cannot write {}: {error}", out.display());
     // A file left by an interrupted backup would keep its mode. If it cannot be removed, creating
     // the new one reports that.
-    drop(std::fs::remove_file(beside));
+    drop(std::fs::remove_file(temporary));
     let mut options = File::options();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(beside).map_err(said)?;
+    let mut file =
+        options.write(true).create_new(true).mode(0o600).open(temporary).map_err(failed)?;
     let mut offset = 0;
     while offset < size {
         let path = format!("/quorate/v1/backup?name={name}&offset={offset}&length={PART_BYTES}");
@@ -89,29 +97,41 @@ async fn fetch(reach: &Reach, out: &Path, beside: &Path) -> Result<String, Strin
             good(&part)?;
         }
         if part.body.is_empty() {
-            return Err(format!("the backup ends at byte {offset} of {size}"));
+            return Err(format!(
+                "the download ended after {offset} of {size} bytes: run the backup again"
+            ));
         }
-        file.write_all(&part.body).map_err(said)?;
+        file.write_all(&part.body).map_err(failed)?;
         offset += part.body.len() as u64;
     }
-    file.sync_all().map_err(said)?;
+    file.sync_all().map_err(failed)?;
     drop(file);
-    let path = beside.to_owned();
-    let state = tokio::task::spawn_blocking(move || quorate_raft::restore::read(&path))
-        .await
-        .map_err(|error| error.to_string())?
-        .map_err(|error| format!("what came does not verify: {error}"))?;
-    std::fs::rename(beside, out).map_err(said)?;
-    Ok(format!(
-        "{}: revision {}, {} configurations, {size} bytes, state hash {}\n",
-        out.display(),
-        state.header().revision.0,
-        state.config_count(),
-        hex(&state.hash()),
-    ))
+    let report = verify_backup(temporary, out)?;
+    std::fs::rename(temporary, out).map_err(failed)?;
+    Ok(report)
 }
 
-async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<String, String> {
+/// Verifies the backup in `file` and describes it under `name`.
+fn verify_backup(file: &Path, name: &Path) -> Result<Report, String> {
+    let name = name.display().to_string();
+    let failed = |error: &dyn std::error::Error| {
+        format!("backup {name} failed verification: {}", chain(error))
+    };
+    let state = quorate_raft::restore::read(file).map_err(|error| failed(&error))?;
+    let size = file.metadata().map_err(|error| failed(&error))?.len();
+    let (revision, configs) = (state.header().revision.0, state.config_count());
+    let hash = hex(&state.hash());
+    Ok(Report {
+        text: format!(
+            "{name}: revision {revision}, {configs} configurations, {size} bytes, state hash {hash}\n"
+        ),
+        json: json!({"file": name, "revision": revision, "configs": configs, "sizeBytes": size,
+            "stateHash": hash}),
+        healthy: true,
+    })
+}
+
+async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Report, String> {
     permissions::restrict_if_empty(data_dir);
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
     let restored = quorate_raft::restore::restore(from, data_dir, bump).await;
@@ -124,34 +144,41 @@ async fn restore(from: &Path, data_dir: &Path, bump: Option<u64>) -> Result<Stri
             restored.raised_revision - restored.revision
         ));
     }
-    Ok(format!(
-        "{}: node {:016x} of the new cluster {:016x}, revision {}, {} configurations, state hash \
-         {}\nthe new cluster starts at revision {}\nstart it with `quorate serve --data-dir {0}`; \
-         empty nodes whose peers name it join it\n",
-        data_dir.display(),
-        restored.node_id,
-        restored.cluster_id,
-        restored.revision,
-        restored.configs,
-        hex(&restored.state_hash),
-        restored.raised_revision,
-    ))
+    let directory = data_dir.display().to_string();
+    let [node, cluster] = [restored.node_id, restored.cluster_id].map(|id| format!("{id:016x}"));
+    let (revision, start, configs) =
+        (restored.revision, restored.raised_revision, restored.configs);
+    let hash = hex(&restored.state_hash);
+    Ok(Report {
+        text: format!(
+            "restored revision {revision}, {configs} configurations, state hash {hash}\n\
+             {directory} is node {node} of the new cluster {cluster}, which starts at revision {start}\n\
+             Start it with `quorate serve --data-dir {directory}`. Empty nodes that list it in \
+             --peers then join it.\n"
+        ),
+        json: json!({"dataDir": directory, "nodeId": node, "clusterId": cluster,
+            "revision": revision, "startRevision": start, "configs": configs, "stateHash": hash}),
+        healthy: true,
+    })
 }
 
-fn check(data_dir: &Path) -> Result<(String, bool), String> {
+fn check(data_dir: &Path) -> Result<Report, String> {
     let findings = quorate_raft::verify::verify(data_dir).map_err(|error| error.to_string())?;
     let mut text = String::new();
-    for (head, lines) in
-        [("good ", &findings.good), ("heals", &findings.heals), ("WRONG", &findings.wrong)]
+    for (label, lines) in
+        [("ok", &findings.good), ("repairable", &findings.heals), ("ERROR", &findings.wrong)]
     {
         for line in lines {
-            text.push_str(&format!("{head}  {line}\n"));
+            text.push_str(&format!("{label:10}  {line}\n"));
         }
     }
-    Ok((text, findings.wrong.is_empty()))
+    let healthy = findings.wrong.is_empty();
+    let json = json!({"healthy": healthy, "ok": findings.good, "repairable": findings.heals,
+        "errors": findings.wrong});
+    Ok(Report { text, json, healthy })
 }
 
-/// An error and what caused it.
+/// Formats an error followed by its causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))

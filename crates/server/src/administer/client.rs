@@ -1,23 +1,26 @@
 //! The CLI's API client: authenticates requests and fails over between the nodes of a cluster.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::{Method, Uri};
+use hyper::Method;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use super::access::ask;
 use super::data::saved;
+use super::denial::{CredentialKind, Denial};
+use super::endpoints::{Endpoint, Endpoints};
+use super::logins;
+use super::mount::{self, DEFAULT_CONTEXT, MountError};
 use crate::access::{NO_TOKEN, signature};
 use crate::config::ClusterSecret;
 use crate::data_dir::OPERATOR_KEY;
-use crate::health::addresses;
 use crate::http_client::{
     HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
 };
@@ -36,14 +39,14 @@ const FAILOVER_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const JSON: &str = "application/json";
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 
-/// What is sent.
+/// A request to the server.
 pub(super) struct OutgoingRequest<'a> {
     pub(super) method: Method,
     pub(super) path: &'a str,
     /// The media type of the body.
     pub(super) form: &'a str,
     pub(super) body: Bytes,
-    /// Beside those that each request has.
+    /// Headers in addition to `Content-Type` and `Authorization`.
     pub(super) headers: &'a [(&'static str, &'a str)],
 }
 
@@ -53,88 +56,92 @@ pub(super) struct Answer {
     pub(super) status: u16,
     /// The `quorate-revision` header: the revision of the state that was read.
     pub(super) revision: Option<u64>,
+    /// For a 403 response from Quorate, a JSON object whose `message` explains the denial.
     pub(super) body: Bytes,
 }
 
-/// Which node to ask, and what proves who asks.
+/// The connection options: the server, TLS files and credentials.
 #[derive(Debug, Clone)]
 pub(crate) struct Reach {
-    /// `http://HOST:PORT`, or `https://`; several with commas.
+    /// One server URL, or several separated by commas.
     pub(crate) server: String,
-    /// PEM file with who vouches for the server's certificate, beside those whom browsers trust.
+    /// Additional CA certificates (PEM) used to verify the server.
     pub(crate) ca_file: Option<PathBuf>,
-    /// PEM file with the certificate that is shown to a node that asks for one.
+    /// The client certificate (PEM) for mTLS.
     pub(crate) certificate_file: Option<PathBuf>,
-    /// PEM file with its key; `None`: that is in the same file.
+    /// The client certificate's private key. `None` if it is in `certificate_file`.
     pub(crate) key_file: Option<PathBuf>,
-    /// File with the cluster's secret, for a node of another machine.
+    /// The file that contains the cluster secret.
     pub(crate) secret_file: Option<String>,
-    /// File with a token of a user.
+    /// The file that contains a token. Takes precedence over `token`.
     pub(crate) token_file: Option<String>,
-    /// The token itself.
     pub(crate) token: Option<String>,
-    /// Who logs in with a password, which is asked for.
+    /// The user to log in as, with a password from the terminal or standard input.
     pub(crate) username: Option<String>,
-    /// Of the node, where it is on this machine.
+    /// The data directory of a node on this host, which contains the operator key.
     pub(crate) data_dir: PathBuf,
+    /// The file in which `quorate login` saves tokens. `None` if there is no home directory.
+    pub(crate) logins_file: Option<PathBuf>,
+    /// False if a flag selects the operator key or the cluster secret instead of a saved login.
+    pub(crate) allows_saved_login: bool,
 }
 
-/// What proves who asks.
+impl Reach {
+    /// Returns the TLS configuration for `https://` endpoints.
+    ///
+    /// # Errors
+    /// A certificate or key file cannot be used.
+    pub(crate) fn tls(&self, endpoints: &Endpoints) -> Result<Option<ClientConfig>, String> {
+        match (server_trust(endpoints, self.ca_file.as_deref())?, self.certificate_file.clone()) {
+            (Some(tls), Some(certificate)) => {
+                showing(&tls, certificate, self.key_file.clone()).map(Some)
+            }
+            (tls, _) => Ok(tls),
+        }
+    }
+}
+
+/// Loads the CA certificates if the endpoints use TLS.
+fn server_trust(
+    endpoints: &Endpoints,
+    ca_file: Option<&Path>,
+) -> Result<Option<ClientConfig>, String> {
+    if !endpoints.is_tls() {
+        return Ok(None);
+    }
+    let additional = ca_file.map(authorities).transpose().map_err(|fault| fault.reason)?;
+    trust(&additional.unwrap_or_default()).map(Some)
+}
+
+/// Returns the connect timeout and the request timeout.
+const fn timeouts(endpoints: &Endpoints) -> (Duration, Duration) {
+    if endpoints.nodes.len() > 1 {
+        (FAILOVER_CONNECT_TIMEOUT, FAILOVER_REQUEST_TIMEOUT)
+    } else {
+        (CONNECT_TIMEOUT, REQUEST_TIMEOUT)
+    }
+}
+
+/// A credential other than the operator key.
 #[derive(Debug, Clone)]
 enum Proof {
-    /// A user's token, or the key of this node's operator.
     Token(String),
-    /// The cluster's secret signs each request, and stays here.
+    /// A token from `quorate login`, which is sent only to the servers that it was saved for.
+    SavedLogin {
+        user: String,
+        token: String,
+    },
+    /// The cluster secret, which signs each request and is never sent.
     Secret(String),
 }
 
-/// The parsed value of `--server` or `--from`.
-#[derive(Debug, Clone)]
-struct Endpoints {
-    /// `HOST:PORT` of each node.
-    addresses: Vec<String>,
-    is_tls: bool,
-}
-
-impl Endpoints {
-    /// Parses a comma-separated list of URLs or addresses. The scheme of the first applies to all.
-    fn parse(server: &str) -> Option<Self> {
-        let first = server.split(',').next()?.trim();
-        let scheme = first.split_once("://").map_or("http", |(scheme, _)| scheme);
-        let address = |one: &str| {
-            let url =
-                if one.contains("://") { one.to_owned() } else { format!("{scheme}://{one}") };
-            let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some(scheme))?;
-            Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(8848)))
-        };
-        let addresses = server.split(',').map(str::trim).map(address).collect::<Option<_>>()?;
-        matches!(scheme, "http" | "https").then_some(Self { addresses, is_tls: scheme == "https" })
-    }
-
-    fn are_loopback(&self) -> bool {
-        self.addresses.iter().all(|address| {
-            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-            let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
-        })
-    }
-
-    /// Returns true if these are the addresses of the node that uses `data_dir`, which may listen on
-    /// a non-loopback address only.
-    fn belong_to(&self, data_dir: &Path) -> bool {
-        let named = addresses(data_dir).unwrap_or_default();
-        let is_named = |address: &String| named.iter().any(|it| it.to_string() == *address);
-        self.addresses.iter().all(is_named)
-    }
-
-    /// Returns the connect timeout and the request timeout.
-    fn timeouts(&self) -> (Duration, Duration) {
-        if self.addresses.len() > 1 {
-            (FAILOVER_CONNECT_TIMEOUT, FAILOVER_REQUEST_TIMEOUT)
-        } else {
-            (CONNECT_TIMEOUT, REQUEST_TIMEOUT)
-        }
-    }
+/// The response to a successful login.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct IssuedToken {
+    pub(super) access_token: String,
+    /// The token's lifetime in seconds.
+    pub(super) token_ttl: u64,
 }
 
 /// A client for one node, or for several interchangeable nodes.
@@ -145,54 +152,60 @@ pub(super) struct Remote {
     client: HttpClient,
     /// The flag that names the nodes, for error messages.
     pub(super) flag: &'static str,
-    /// The key of its operator, where it is on this machine, and the file that has it.
+    /// The context path that replaces `/nacos` in request paths. `None` if the server may be Nacos.
+    context: Option<Mutex<String>>,
+    /// The operator key of a node on this host.
     key: Mutex<Option<String>>,
     key_file: Option<PathBuf>,
     proof: Mutex<Option<Proof>>,
-    /// Name and password of who logs in.
+    /// The user name and password.
     login: Option<(String, String)>,
-    /// Set once that is done: until then all requests wait for it.
+    /// Makes concurrent requests wait for a single initial login.
     first_login: OnceCell<bool>,
 }
 
 impl Remote {
-    /// Creates a client for Quorate with the first available credential: a password, a token, the
-    /// node's operator key, or the cluster secret.
+    /// Creates a client for Quorate with the first available credential: a password, a token, a saved
+    /// login, the node's operator key, or the cluster secret.
     pub(super) fn open(reach: &Reach) -> Result<Self, String> {
-        let Reach { server, ca_file, secret_file, token_file, token, username, data_dir, .. } =
-            reach;
-        let (endpoints, mut tls) = Self::configure(server, ca_file.as_deref())?;
-        if let Some((tls, certificate)) = tls.as_mut().zip(reach.certificate_file.clone()) {
-            *tls = showing(tls, certificate, reach.key_file.clone())?;
-        }
+        let Reach { secret_file, token_file, token, username, data_dir, .. } = reach;
+        let endpoints = Endpoints::parse(&reach.server).map_err(|error| error.to_string())?;
+        let tls = reach.tls(&endpoints)?;
         // The operator key is valid only from the node's own host and must not pass through a proxy.
-        let is_local = endpoints.are_loopback() || endpoints.belong_to(data_dir);
+        let is_local = endpoints.are_local(data_dir);
         let proxies = if is_local { ProxySettings::default() } else { ProxySettings::from_env() };
-        let mut server =
-            Self::connect(endpoints, tls, proxies).map_err(|error| error.to_string())?;
+        let mut server = Self::connect(endpoints, tls, proxies)?;
+        server.context = Some(Mutex::new(DEFAULT_CONTEXT.to_owned()));
         if let Some(name) = username {
-            let password = ask(&format!("Password of {name}: "))?;
+            let password = ask(&format!("Password for {name}: "))?;
             let password = password.trim_end_matches(['\r', '\n']).to_owned();
             server.login = Some((name.clone(), password));
             return Ok(server);
         }
-        let read = |path: &String| {
-            let text = saved::read(path.as_ref(), None)?;
-            Ok::<_, String>(text.trim().to_owned())
+        let token = match token_file {
+            Some(path) => Some(saved::read(path.as_ref(), None)?),
+            None => token.clone(),
         };
-        let given = || token.as_ref().map(|token| token.trim().to_owned());
-        let token = token_file.as_ref().map(read).transpose()?.or_else(given);
+        let mut token = token.map(|token| Proof::Token(token.trim().to_owned()));
+        if token.is_none()
+            && reach.allows_saved_login
+            && let Some(file) = &reach.logins_file
+        {
+            let login = logins::find(file, &server.endpoints.urls());
+            let login = login.map_err(|error| format!("{error:#}"))?;
+            token = login.map(|it| Proof::SavedLogin { user: it.user, token: it.token });
+        }
         if token.is_none() && is_local {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
             server.renew_key();
         }
         let secret = secret_file.as_deref().map(ClusterSecret::read).transpose()?;
         let secret = secret.map(|secret| Proof::Secret(secret.header_text()));
-        server.proof = Mutex::new(token.map(Proof::Token).or(secret));
+        server.proof = Mutex::new(token.or(secret));
         Ok(server)
     }
 
-    /// A node has another key after each start. Whether there is one that was not known.
+    /// Rereads the operator key, which changes whenever the node starts. Returns true if it is new.
     fn renew_key(&self) -> bool {
         let Some(file) = &self.key_file else { return false };
         let read = std::fs::read_to_string(file).ok();
@@ -202,34 +215,22 @@ impl Remote {
         is_new
     }
 
-    /// Creates a client without credentials, for example for a Nacos server.
+    /// Creates a client without credentials, for example for a Nacos server. The path of the URL is
+    /// put before each request path that does not already start with it.
     pub(super) fn new(server: &str, ca_file: Option<&Path>) -> Result<Self, String> {
-        let (endpoints, tls) = Self::configure(server, ca_file)?;
-        Self::connect(endpoints, tls, ProxySettings::from_env()).map_err(|error| error.to_string())
-    }
-
-    /// Parses the server addresses and, for `https://`, loads the CA certificates.
-    fn configure(
-        server: &str,
-        ca_file: Option<&Path>,
-    ) -> Result<(Endpoints, Option<ClientConfig>), String> {
-        let endpoints = Endpoints::parse(server)
-            .ok_or_else(|| format!("{server}: write http://HOST:PORT, or https://HOST:PORT"))?;
-        if !endpoints.is_tls {
-            return Ok((endpoints, None));
-        }
-        let known = ca_file.map(authorities).transpose().map_err(|fault| fault.reason)?;
-        Ok((endpoints, Some(trust(&known.unwrap_or_default())?)))
+        let endpoints = Endpoints::parse(server).map_err(|error| error.to_string())?;
+        let tls = server_trust(&endpoints, ca_file)?;
+        Self::connect(endpoints, tls, ProxySettings::from_env())
     }
 
     fn connect(
         endpoints: Endpoints,
         tls: Option<ClientConfig>,
         proxies: ProxySettings,
-    ) -> Result<Self, HttpError> {
-        let (connect_timeout, _) = endpoints.timeouts();
-        let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout })?;
-        Ok(Self::with_client(endpoints, client))
+    ) -> Result<Self, String> {
+        let (connect_timeout, _) = timeouts(&endpoints);
+        let client = HttpClient::new(HttpClientOptions { tls, proxies, connect_timeout });
+        Ok(Self::with_client(endpoints, client.map_err(|error| error.to_string())?))
     }
 
     fn with_client(endpoints: Endpoints, client: HttpClient) -> Self {
@@ -238,6 +239,7 @@ impl Remote {
             preferred: AtomicUsize::new(0),
             client,
             flag: "--server",
+            context: None,
             key: Mutex::default(),
             key_file: None,
             proof: Mutex::default(),
@@ -251,6 +253,7 @@ impl Remote {
         Self {
             preferred: AtomicUsize::new(self.preferred.load(Ordering::Relaxed)),
             flag: self.flag,
+            context: self.context.as_ref().map(|context| Mutex::new(context.lock().clone())),
             key: Mutex::new(self.key.lock().clone()),
             key_file: self.key_file.clone(),
             proof: Mutex::new(self.proof.lock().clone()),
@@ -260,14 +263,48 @@ impl Remote {
     }
 
     /// Returns a client for another node, with the same TLS settings and token or secret.
-    pub(super) fn at(&self, address: &str) -> Result<Self, String> {
-        let (endpoints, _) = Self::configure(address, None)?;
-        let endpoints = Endpoints { is_tls: self.endpoints.is_tls, ..endpoints };
-        let proof = Mutex::new(self.proof.lock().clone());
-        Ok(Self { proof, ..Self::with_client(endpoints, self.client.clone()) })
+    ///
+    /// Returns `None` if the nodes are behind a reverse proxy, or if the credential is a saved login
+    /// for other addresses.
+    pub(super) fn at(&self, address: &str) -> Option<Self> {
+        let scheme = if self.endpoints.is_tls() { "https" } else { "http" };
+        let endpoints = Endpoints::parse(&format!("{scheme}://{address}")).ok()?;
+        let proof = self.proof.lock().clone();
+        let is_named = endpoints.urls().iter().all(|url| self.endpoints.urls().contains(url));
+        let is_bound = matches!(proof, Some(Proof::SavedLogin { .. })) && !is_named;
+        (!is_bound && !self.is_mounted()).then(|| Self {
+            proof: Mutex::new(proof),
+            ..Self::with_client(endpoints, self.client.clone())
+        })
     }
 
-    /// Shows this token from now on.
+    /// Returns true if a node was found to be behind a reverse proxy's mount point.
+    fn is_mounted(&self) -> bool {
+        self.endpoints.nodes.iter().any(|node| node.mount.get().is_some_and(|it| !it.is_empty()))
+    }
+
+    /// Returns the kind of credential that requests carry.
+    pub(super) fn credential(&self) -> CredentialKind {
+        if let Some((user, _)) = &self.login {
+            return CredentialKind::Password(user.clone());
+        }
+        if let Some(file) = self.key_file.as_ref().filter(|_| self.operator_key().is_some()) {
+            return CredentialKind::OperatorKey(file.clone());
+        }
+        match &*self.proof.lock() {
+            Some(Proof::Token(_)) => CredentialKind::Token,
+            Some(Proof::SavedLogin { user, .. }) => CredentialKind::SavedLogin(user.clone()),
+            Some(Proof::Secret(_)) => CredentialKind::ClusterSecret,
+            None => CredentialKind::None,
+        }
+    }
+
+    /// Returns the operator key, unless it would be sent to a reverse proxy.
+    fn operator_key(&self) -> Option<String> {
+        self.key.lock().clone().filter(|_| !self.is_mounted())
+    }
+
+    /// Authenticates all further requests with `token`.
     pub(super) fn show(&self, token: &str) {
         *self.proof.lock() = Some(Proof::Token(token.to_owned()));
     }
@@ -280,12 +317,12 @@ impl Remote {
         self.ask(Method::POST, path, (JSON, body.to_string().into())).await
     }
 
-    /// Sends a form, as `name=value&…`.
+    /// Sends a URL-encoded form with POST.
     pub(super) async fn post_form(&self, path: &str, form: String) -> Result<Answer, String> {
         self.ask(Method::POST, path, (FORM, form.into())).await
     }
 
-    /// The same in the place of what is there.
+    /// Sends a URL-encoded form with PUT.
     pub(super) async fn put_form(&self, path: &str, form: String) -> Result<Answer, String> {
         self.ask(Method::PUT, path, (FORM, form.into())).await
     }
@@ -303,32 +340,45 @@ impl Remote {
         self.send(&OutgoingRequest { method, path, form, body, headers: &[] }).await
     }
 
-    /// Logs in who has a password. Whether there is a new token.
-    async fn log_in(&self) -> Result<bool, String> {
-        let Some((name, password)) = &self.login else { return Ok(false) };
+    /// Exchanges the password for a token. Returns `None` if there is no password, or if the server
+    /// does not recognize it and does not enforce access control.
+    pub(super) async fn request_token(&self) -> Result<Option<IssuedToken>, String> {
+        let Some((name, password)) = &self.login else { return Ok(None) };
         let form = format!("username={}&password={}", encoded(name), encoded(password));
         let (path, body) = ("/v3/auth/user/login", form.into());
         let login = OutgoingRequest { method: Method::POST, path, form: FORM, body, headers: &[] };
         let answer = self.send_to_one(&login).await?;
-        let told: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        match told["accessToken"].as_str() {
-            Some(token) if token != NO_TOKEN => {
-                self.show(token);
-                Ok(true)
-            }
-            // Nobody there has to say who it is.
-            Some(_) => Ok(false),
-            None => {
-                let said = String::from_utf8_lossy(&answer.body);
-                Err(format!("{name} is not let in: {}", said.trim()))
-            }
+        if let Ok(issued) = serde_json::from_slice::<IssuedToken>(&answer.body) {
+            return Ok((issued.access_token != NO_TOKEN).then_some(issued));
         }
+        let text = String::from_utf8_lossy(&answer.body);
+        // Nacos's text for every rejected password.
+        let reason = if text.starts_with("User not found!") {
+            "incorrect user name or password, or the user is disabled".to_owned()
+        } else {
+            format!("the server responded with status {}: {}", answer.status, text.trim())
+        };
+        Err(format!("login failed for user {name:?}: {reason}"))
     }
 
-    /// Sends anything, and once more where the key or the token had ended.
+    /// Logs in if there is a password. Returns true if that produced a new token.
+    async fn log_in(&self) -> Result<bool, String> {
+        let issued = self.request_token().await?;
+        Ok(issued.inspect(|issued| self.show(&issued.access_token)).is_some())
+    }
+
+    /// Sends a request. Repeats it once if it is rejected and the operator key or token can be renewed,
+    /// or if the server reports another context path.
     pub(super) async fn send(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
-        let answer = self.send_to_one(message).await?;
+        let mut answer = self.send_to_one(message).await?;
+        if answer.status == 404
+            && let Some(context) = &self.context
+            && let Some(reported) = mount::reported_context(&answer.body)
+        {
+            *context.lock() = reported;
+            answer = self.send_to_one(message).await?;
+        }
         if matches!(answer.status, 401 | 403) && (self.renew_key() || self.log_in().await?) {
             return self.send_to_one(message).await;
         }
@@ -338,16 +388,25 @@ impl Remote {
     /// Sends a request to the preferred node. If that fails, tries the other nodes in turn, unless the
     /// request is a write that may have been applied.
     async fn send_to_one(&self, message: &OutgoingRequest<'_>) -> Result<Answer, String> {
-        let addresses = &self.endpoints.addresses;
+        let nodes = &self.endpoints.nodes;
         let is_read = message.method == Method::GET;
         let first = self.preferred.load(Ordering::Relaxed);
         let (mut errors, mut unavailable) = (Vec::new(), None);
-        for (at, address) in addresses.iter().enumerate().cycle().skip(first).take(addresses.len())
-        {
-            let mut result = self.exchange(address, message).await;
+        for (at, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
+            let address = &node.address;
+            let base = match self.base_url(node, message.path).await {
+                Ok(base) => base,
+                Err(error) => {
+                    let advice =
+                        if let MountError::Http(it) = &error { self.advice(it) } else { "".into() };
+                    errors.push(format!("{address}: {error}{advice}"));
+                    continue;
+                }
+            };
+            let mut result = self.exchange(&base, message).await;
             // The server may have closed an idle connection just as it was reused.
             if is_read && matches!(result, Err(HttpError::Interrupted(_))) {
-                result = self.exchange(address, message).await;
+                result = self.exchange(&base, message).await;
             }
             let may_be_applied = match result {
                 Ok(answer) if !(502..=504).contains(&answer.status) => {
@@ -363,7 +422,7 @@ impl Remote {
                     !is_read && !error.is_unsent()
                 }
             };
-            self.preferred.store((at + 1) % addresses.len(), Ordering::Relaxed);
+            self.preferred.store((at + 1) % nodes.len(), Ordering::Relaxed);
             if may_be_applied {
                 errors.push("the outcome is unknown: the request may have been applied".to_owned());
                 break;
@@ -380,7 +439,7 @@ impl Remote {
             }
             HttpError::NotTls => "use http:// if the server does not have TLS enabled",
             // In TLS 1.3 the server rejects a client certificate only after the client's handshake ends.
-            HttpError::Interrupted(_) if self.endpoints.is_tls => {
+            HttpError::Interrupted(_) if self.endpoints.is_tls() => {
                 "check that this is the HTTP port; if the server requires a client certificate, set \
                  --certificate-file"
             }
@@ -394,43 +453,70 @@ impl Remote {
         format!(" ({hint})")
     }
 
-    /// Sends one authenticated request to `address` and reads the response.
+    /// Returns the part of the request URL that precedes `path`.
+    async fn base_url(&self, node: &Endpoint, path: &str) -> Result<String, MountError> {
+        if self.context.is_some() || is_below(path, "/quorate/v1") {
+            let (_, timeout) = timeouts(&self.endpoints);
+            let mount = node.mount.get_or_try_init(|| mount::find(&self.client, node, timeout));
+            return Ok(node.origin() + mount.await?);
+        }
+        Ok(if is_below(path, &node.prefix) { node.origin() } else { node.url() })
+    }
+
+    /// Sends one authenticated request and reads the response.
     async fn exchange(
         &self,
-        address: &str,
+        base: &str,
         message: &OutgoingRequest<'_>,
     ) -> Result<Answer, HttpError> {
         let OutgoingRequest { method, path, form, body, headers } = message;
-        let scheme = if self.endpoints.is_tls { "https" } else { "http" };
-        let url = Url::parse(&format!("{scheme}://{address}{path}"))
-            .map_err(|error| HttpError::Setup(error.to_string()))?;
-        let authorization = self.authorization(&url, message)?;
+        let path = match &self.context {
+            Some(context) if is_below(path, DEFAULT_CONTEXT) => {
+                path.replacen(DEFAULT_CONTEXT, &context.lock(), 1)
+            }
+            Some(_) | None => (*path).to_owned(),
+        };
+        let url = parse_url(&format!("{base}{path}"))?;
+        let authorization = self.authorization(&path, message)?;
         let mut headers = headers.to_vec();
         headers.push(("content-type", form));
         headers.extend(authorization.as_deref().map(|value| ("authorization", value)));
-        let (_, timeout) = self.endpoints.timeouts();
+        let (_, timeout) = timeouts(&self.endpoints);
         let request =
             HttpRequest { method: method.clone(), url, headers, body: body.clone(), timeout };
         let response = self.client.send(request).await?;
         let status = response.status().as_u16();
         let revision = response.headers().get("quorate-revision");
         let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
+        let denied = response.headers().get("quorate-denied").cloned();
         // Backups and exports are as large as the cluster's data.
-        Ok(Answer { status, revision, body: response.body(usize::MAX).await? })
+        let body = response.body(usize::MAX).await?;
+        let denial = (status == 403 && self.context.is_some()).then(|| Denial {
+            credential: self.credential(),
+            request: format!("{method} {}", path.split('?').next().unwrap_or_default()),
+            header: denied.as_ref().map(|value| value.as_bytes()),
+            body: &body,
+        });
+        let message = denial.and_then(|denial| denial.explain());
+        let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
+        Ok(Answer { status, revision, body })
     }
 
     /// Returns the value of the `Authorization` header, if there is a credential.
     fn authorization(
         &self,
-        url: &Url,
+        path: &str,
         message: &OutgoingRequest<'_>,
     ) -> Result<Option<String>, HttpError> {
-        match (&*self.key.lock(), &*self.proof.lock()) {
-            (Some(token), _) | (None, Some(Proof::Token(token))) => {
+        match (&self.operator_key(), &*self.proof.lock()) {
+            (Some(token), _)
+            | (None, Some(Proof::Token(token) | Proof::SavedLogin { token, .. })) => {
                 Ok(Some(format!("Bearer {token}")))
             }
             (None, Some(Proof::Secret(secret))) => {
-                // Sign the path as it is sent: parsing a URL may percent-encode more characters.
+                // Sign the path that the node receives: without a proxy's mount point, and with the
+                // additional percent-encoding that parsing a URL applies.
+                let url = parse_url(&format!("http://localhost{path}"))?;
                 let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
                 let path = &format!("{}{query}", url.path());
                 let OutgoingRequest { method, body, .. } = message;
@@ -442,28 +528,10 @@ impl Remote {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('/'))
+}
 
-    #[test]
-    fn server_accepts_urls_and_addresses() {
-        for (server, want) in [
-            ("http://127.0.0.1:8848", Some("127.0.0.1:8848")),
-            ("http://node-1", Some("node-1:8848")),
-            ("node-1:18848", Some("node-1:18848")),
-            ("http://[::1]:1/", Some("[::1]:1")),
-            ("https://node-1", Some("node-1:8848")),
-            ("http://a:1, b,http://c:3/nacos", Some("a:1 b:8848 c:3")),
-            ("http://a:1,https://b:1", None),
-            ("ftp://node-1", None),
-            ("", None),
-        ] {
-            let made = Remote::new(server, None).ok();
-            let is_secure = made.as_ref().is_some_and(|made| made.endpoints.is_tls);
-            assert_eq!(is_secure, server.starts_with("https"), "{server}");
-            let made = made.map(|made| made.endpoints.addresses.join(" "));
-            assert_eq!(made.as_deref(), want, "{server}");
-        }
-    }
+fn parse_url(text: &str) -> Result<Url, HttpError> {
+    Url::parse(text).map_err(|error| HttpError::Setup(error.to_string()))
 }

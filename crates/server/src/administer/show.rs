@@ -1,11 +1,11 @@
-//! Answers as tables for people.
+//! Terminal output: tables, error messages, and the results of the cluster commands.
 
 use std::io::Write as _;
 
 use serde_json::Value;
 
-pub(super) fn print(text: &str) {
-    // A reader that left is told by the exit code alone.
+pub(crate) fn print(text: &str) {
+    // A closed pipe, as with `| head`, is not an error.
     drop(std::io::stdout().lock().write_all(text.as_bytes()));
 }
 
@@ -13,8 +13,8 @@ pub(super) fn complain(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "quorate: {}", harmless(text)));
 }
 
-/// What a text could do to a terminal is shown instead.
-pub(super) fn harmless(text: &str) -> String {
+/// Escapes control characters other than newline and tab, so that text cannot control the terminal.
+pub(crate) fn harmless(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
         if letter.is_control() && !matches!(letter, '\n' | '\t') {
@@ -26,7 +26,7 @@ pub(super) fn harmless(text: &str) -> String {
     out
 }
 
-/// A row of a table.
+/// Builds a table row.
 pub(super) fn row<const N: usize, T: Into<String>>(cells: [T; N]) -> Vec<String> {
     cells.into_iter().map(Into::into).collect()
 }
@@ -39,7 +39,7 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
-/// How many columns of a terminal a text takes: letters of Chinese, Japanese and Korean take two.
+/// Returns the width in terminal columns. CJK characters and emoji take two.
 fn width(text: &str) -> usize {
     let is_wide = |letter: &char| {
         matches!(letter, '\u{1100}'..='\u{115f}' | '\u{2e80}'..='\u{a4cf}' | '\u{ac00}'..='\u{d7a3}'
@@ -49,7 +49,7 @@ fn width(text: &str) -> usize {
     text.chars().count() + text.chars().filter(is_wide).count()
 }
 
-/// Columns as wide as their widest cell.
+/// Formats rows with each column as wide as its widest cell.
 pub(super) fn table(rows: &[Vec<String>]) -> String {
     let cell = |cell: &String| harmless(cell).replace('\n', "\\n");
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(cell).collect()).collect();
@@ -72,10 +72,10 @@ pub(super) fn table(rows: &[Vec<String>]) -> String {
 
 pub(super) fn status(status: &Value) -> String {
     let asked = &status["asked"];
-    let mut out = format!("{:9} {}\n", "cluster", text(&status["clusterId"]));
+    let mut out = format!("{:13} {}\n", "cluster", text(&status["clusterId"]));
     out.push_str(&format!(
-        "{:9} {} at {}\n",
-        "asked",
+        "{:13} {} at {}\n",
+        "node",
         text(&asked["nodeId"]),
         text(&asked["peer"])
     ));
@@ -86,11 +86,11 @@ pub(super) fn status(status: &Value) -> String {
         ("revision", "revision"),
         ("snapshot", "snapshotIndex"),
         ("configs", "configs"),
-        ("level", "featureLevel"),
+        ("feature level", "featureLevel"),
     ] {
-        out.push_str(&format!("{name:9} {}\n", text(&status[key])));
+        out.push_str(&format!("{name:13} {}\n", text(&status[key])));
     }
-    let header = ["id", "peer", "http", "role", "reachable", "log", "lag", "rtt", "release"]
+    let header = ["id", "peer", "http", "role", "reachable", "log", "lag", "rtt", "version"]
         .map(str::to_owned);
     let last = status["lastIndex"].as_u64();
     let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -113,7 +113,7 @@ pub(super) fn status(status: &Value) -> String {
     }));
     let waits_for: Vec<_> = asked["waitsFor"].as_array().into_iter().flatten().map(text).collect();
     if !waits_for.is_empty() {
-        out.push_str(&format!("{:9} {}\n", "waits for", waits_for.join(", ")));
+        out.push_str(&format!("{:13} {}\n", "waiting for", waits_for.join(", ")));
     }
     out.push_str(&problems(status));
     if !members.is_empty() {
@@ -128,7 +128,7 @@ pub(super) fn status(status: &Value) -> String {
     out
 }
 
-/// Those of the leader, and those of the node asked where that is another.
+/// Lists the alarms of the leader and of the contacted node, without duplicates.
 fn problems(status: &Value) -> String {
     let (shown, asked) = (status, &status["asked"]);
     let of = |node: &Value| -> Vec<String> {
@@ -142,7 +142,7 @@ fn problems(status: &Value) -> String {
 }
 
 pub(super) fn joined(answer: &Value) -> String {
-    format!("{}; done\n", text(&answer["done"]))
+    format!("{}; the node is now a voter\n", text(&answer["done"]))
 }
 
 pub(super) fn done(answer: &Value) -> String {
@@ -166,7 +166,7 @@ pub(super) fn check(answer: &Value) -> String {
         out.push_str(&format!("PROBLEM: {}\n", text(problem)));
     }
     if answer["healthy"] == true {
-        out.push_str("healthy: all members are there and their states are equal\n");
+        out.push_str("healthy: all members responded and their state hashes match\n");
     }
     out
 }
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_shows_lag_and_what_learners_wait_for() {
+    fn status_shows_lag_and_learner_state() {
         let shown = status(&json!({"lastIndex": 9, "members": [
             {"id": "a", "peer": "p:1", "role": "learner", "isReachable": true,
              "matchingIndex": 7, "waits": "votes once it has caught up"},
@@ -198,12 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn a_status_shows_whom_was_asked_and_what_is_wrong() {
+    fn status_shows_contacted_node_and_alarms() {
         let shown = status(&json!({"nodeId": "1", "members": [], "problems": ["no majority"],
             "asked": {"nodeId": "2", "peer": "b:1", "waitsFor": ["a:1", "c:1"],
                 "problems": ["no majority", "another secret"]}}));
-        assert!(shown.contains("\nasked     2 at b:1\n"), "{shown}");
-        assert!(shown.contains("\nwaits for a:1, c:1\n"), "{shown}");
+        assert!(shown.contains("\nnode          2 at b:1\n"), "{shown}");
+        assert!(shown.contains("\nwaiting for   a:1, c:1\n"), "{shown}");
         assert_eq!(shown.matches("PROBLEM: no majority\n").count(), 1, "{shown}");
         assert!(shown.ends_with("PROBLEM: another secret\n"), "{shown}");
     }

@@ -1,225 +1,206 @@
-//! `quorate user`, `role`, `token`, `issuer` and `auth` on the command line.
+//! Arguments of `quorate user`, `role`, `token`, `issuer` and `auth`.
 
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
-use super::arguments::switch;
-use super::cluster::{reach, server_flags};
-use crate::administer::access::{AccessListing, AccessTask, Password};
+use super::arguments::{option, switch};
+use super::connection::{reach, server_flags};
+use super::output::json_flag;
+use super::session::password_stdin;
+use crate::administer::access::{AccessChange, AccessListing, AccessTask, Password};
 use crate::config::duration;
-use crate::text::pairs::encoded;
+
+const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_hours(90 * 24);
 
 fn argument(key: &'static str, name: &'static str, help: &'static str) -> Arg {
     Arg::new(key).value_name(name).required(true).help(help)
 }
 
 fn user() -> Arg {
-    argument("user", "USER", "Its name")
+    argument("user", "USER", "User name")
 }
 
 fn role() -> Arg {
-    argument("role", "ROLE", "The role")
+    argument("role", "ROLE", "Role name")
 }
 
-fn passwords(command: Command) -> Command {
-    let generate = switch(
-        "generate",
-        "generate",
-        "Make an API token, which is shown once and is the password: the best for machines",
-    );
-    let file = Arg::new("password_file")
-        .long("password-file")
-        .value_name("FILE")
-        .conflicts_with("generate")
-        .help("File with the password; without it you are asked");
-    command.arg(generate).arg(file)
+fn password_sources() -> [Arg; 3] {
+    let file = "File that contains the password [default: prompt for it]";
+    [
+        switch("generate", "generate", "Generate an API token as the password and print it once"),
+        option("password_file", "password-file", "FILE", file).conflicts_with("generate"),
+        password_stdin().conflicts_with_all(["generate", "password_file"]),
+    ]
 }
 
-fn permission(command: Command) -> Command {
-    command
-        .arg(role())
-        .arg(argument(
+fn permission() -> [Arg; 2] {
+    [
+        argument(
             "resource",
             "RESOURCE",
-            "NAMESPACE:GROUP:config/NAME, with naming or lock for config and * for any characters; \
-             or cluster/AREA",
-        ))
-        .arg(argument("action", "ACTIONS", "r, w and a: read, write, administer"))
+            "NAMESPACE:GROUP:TYPE/NAME, where TYPE is config, naming or lock and * is a wildcard; or \
+             cluster/AREA",
+        ),
+        argument("action", "ACTIONS", "Any of r (read), w (write) and a (administer), such as rw"),
+    ]
 }
 
-fn group(name: &'static str, about: &'static str) -> Command {
-    Command::new(name)
-        .about(about)
+fn noun(name: &'static str, about: &'static str) -> Command {
+    verb(name, about)
         .subcommand_required(true)
         .arg_required_else_help(true)
+        .arg(json_flag())
         .args(server_flags())
-        .arg(switch("json", "json", "JSON instead of a table").global(true))
 }
 
-/// `quorate audit`
-pub(super) fn audit() -> Command {
-    let text = |key: &'static str, name: &'static str, help: &'static str| {
-        Arg::new(key).long(key).value_name(name).help(help)
+/// Returns a command with the synonyms that its name has throughout the CLI.
+fn verb(name: &'static str, about: &'static str) -> Command {
+    let synonyms: &[&'static str] = match name {
+        "list" => &["ls"],
+        "get" => &["show"],
+        "add" => &["create"],
+        "remove" => &["rm", "delete"],
+        _ => &[],
     };
-    Command::new("audit")
-        .about("Shows who did what, at all nodes")
-        .args(server_flags())
-        .arg(switch("json", "json", "JSON instead of a table").global(true))
-        .arg(text("since", "DURATION", "How far back [default: 24h]").value_parser(duration))
-        .arg(text("user", "USER", "What this one did"))
-        .arg(switch("refused", "refused", "What was refused, or will be when rights count"))
-        .subcommand(
-            Command::new("verify").about("Exits 1 when something of it was changed or taken out"),
-        )
-}
-
-pub(super) fn audit_task(
-    flags: &ArgMatches,
-    environment: impl Fn(&str) -> Option<String>,
-) -> AccessTask {
-    let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
-    if flags.subcommand().is_some() {
-        return AccessTask::CheckAudit { reach, is_json };
-    }
-    let since = flags.get_one::<Duration>("since").map_or(24 * 60 * 60, Duration::as_secs);
-    let user = flags.get_one::<String>("user").map(|user| format!("&user={}", encoded(user)));
-    let refused = if flags.get_flag("refused") { "&refused=true" } else { "" };
-    let query = format!("since={since}s{}{refused}", user.unwrap_or_default());
-    AccessTask::Audit { reach, is_json, query }
+    Command::new(name).about(about).visible_aliases(synonyms.iter().copied())
 }
 
 pub(super) fn commands() -> [Command; 5] {
-    let sub = |name: &'static str, about: &'static str| Command::new(name).about(about);
-    let users = group("user", "Shows and changes who can log in")
-        .subcommand(sub("list", "Shows the users").visible_alias("ls"))
-        .subcommand(passwords(sub("add", "Makes a user").arg(user()).arg(switch(
-            "admin",
-            "admin",
-            "It may do anything",
-        ))))
-        .subcommand(passwords(
-            sub("password", "Gives a user another password").arg(user()).arg(
-                Arg::new("overlap")
-                    .long("overlap")
-                    .value_name("DURATION")
-                    .value_parser(duration)
-                    .help("How long the old one counts on [default: 0s]"),
-            ),
-        ))
-        .subcommand(sub("disable", "Keeps a user out").arg(user()))
-        .subcommand(sub("enable", "Lets it in again").arg(user()))
-        .subcommand(sub("remove", "Removes a user and its tokens").visible_alias("rm").arg(user()));
-    let roles = group("role", "Shows and changes what users may do")
-        .subcommand(sub("list", "Shows the roles").visible_alias("ls"))
-        .subcommand(permission(sub("grant", "Lets those who have a role do something")))
-        .subcommand(permission(sub("revoke", "Takes that back")))
-        .subcommand(sub("bind", "Gives a role to a user").arg(role()).arg(user()))
-        .subcommand(sub("unbind", "Takes it back").arg(role()).arg(user()))
-        .subcommand(sub("remove", "Removes a role").visible_alias("rm").arg(role()));
-    let tokens = group("token", "Shows and changes tokens for machines")
-        .subcommand(sub("list", "Shows them").visible_alias("ls"))
-        .subcommand(
-            sub("add", "Makes one, which is shown once")
-                .arg(user())
-                .arg(
-                    Arg::new("role")
-                        .long("role")
-                        .value_name("ROLE")
-                        .action(ArgAction::Append)
-                        .help("Some of the user's roles [default: all that it may]"),
-                )
-                .arg(
-                    Arg::new("expires")
-                        .long("expires")
-                        .value_name("DURATION")
-                        .value_parser(duration)
-                        .help("How long it counts, up to 8784h [default: 2160h]"),
-                ),
+    [auth(), users(), roles(), tokens(), issuers()]
+}
+
+fn users() -> Command {
+    let overlap = "Time for which the previous password stays valid [default: 0s]";
+    noun("user", "Manage users").alias("users").subcommands([
+        verb("list", "List users"),
+        verb("get", "Show a user").arg(user()),
+        verb("add", "Create a user")
+            .arg(user())
+            .arg(switch("admin", "admin", "Make the user an administrator, with all permissions"))
+            .args(password_sources()),
+        verb("password", "Change a user's password")
+            .alias("passwd")
+            .arg(user())
+            .arg(option("overlap", "overlap", "DURATION", overlap).value_parser(duration))
+            .args(password_sources()),
+        verb("disable", "Block a user from logging in and from using its tokens").arg(user()),
+        verb("enable", "Enable a disabled user").arg(user()),
+        verb("remove", "Delete a user and its API tokens").arg(user()),
+        verb("grant-role", "Assign a role to a user; same as `role bind`").args([user(), role()]),
+        verb("revoke-role", "Remove a role from a user; same as `role unbind`")
+            .args([user(), role()]),
+    ])
+}
+
+fn roles() -> Command {
+    let [resource, action] = permission().map(|argument| argument.required(false));
+    noun("role", "Manage roles and their permissions (RBAC)").alias("roles").subcommands([
+        verb("list", "List roles and their permissions"),
+        verb("get", "Show the permissions of a role").arg(role()),
+        verb("add", "Create a role; with a permission, same as `role grant`").args([
+            role(),
+            resource.requires("action"),
+            action,
+        ]),
+        verb("grant", "Grant a permission to a role, creating the role if necessary")
+            .arg(role())
+            .args(permission()),
+        verb("revoke", "Revoke actions on a resource from a role").arg(role()).args(permission()),
+        verb("bind", "Assign a role to a user").args([role(), user()]),
+        verb("unbind", "Remove a role from a user").args([role(), user()]),
+        verb("remove", "Delete a role and remove it from all users").arg(role()),
+    ])
+}
+
+fn tokens() -> Command {
+    let id = || argument("id", "ID", "Token ID, as shown by `quorate token list`");
+    let role = "Limit the token to this role of the user; repeatable [default: all of the user's \
+                permissions]";
+    let expires = "Lifetime of the token, at most 366d [default: 90d]";
+    noun("token", "Manage API tokens").alias("tokens").subcommands([
+        verb("list", "List API tokens"),
+        verb("get", "Show the user, roles and expiry time of an API token").arg(id()),
+        verb("add", "Create an API token for a user and print it once")
+            .arg(user())
+            .arg(option("role", "role", "ROLE", role).action(ArgAction::Append))
+            .arg(option("expires", "expires", "DURATION", expires).value_parser(duration)),
+        verb("revoke", "Revoke an API token").visible_aliases(["remove", "rm", "delete"]).arg(id()),
+    ])
+}
+
+fn auth() -> Command {
+    let anyway = "Enforce even if clients may be locked out";
+    noun("auth", "Enable, disable or inspect access control").subcommands([
+        verb("status", "Show the access control mode").aliases(["get", "show"]),
+        verb("off", "Disable access control").visible_alias("disable"),
+        verb("observe", "Allow all requests, but record those that enforce mode would deny"),
+        verb(
+            "enforce",
+            "Enforce access control, unless observe mode shows that clients would be denied",
         )
-        .subcommand(sub("revoke", "Ends one").arg(argument("id", "ID", "Its id")));
-    let modes =
-        group("auth", "Shows and changes whether rights count")
-            .subcommand(sub("status", "Shows it"))
-            .subcommand(sub("off", "Lets everybody do anything"))
-            .subcommand(sub("observe", "The same, and notes who would be refused"))
-            .subcommand(
-                sub("enforce", "Lets rights count; not while somebody would be cut off")
-                    .arg(switch("anyway", "anyway", "Although somebody will be")),
-            )
-            .subcommand(sub("refusals", "Shows who was or would be refused, at all nodes"))
-            .subcommand(sub("rotate-keys", "Signs tokens with another key; the old ones count on"));
-    [users, roles, tokens, issuers(), modes]
+        .visible_alias("enable")
+        .alias("on")
+        .arg(switch("anyway", "anyway", anyway).alias("force")),
+        verb("refusals", "List the requests that were denied, or would be in enforce mode")
+            .alias("denials"),
+        verb("rotate-keys", "Rotate the token signing key; existing tokens stay valid"),
+    ])
 }
 
 fn issuers() -> Command {
-    let name = || argument("issuer", "NAME", "What it is called here");
-    let option = |key: &'static str, value: &'static str, help: &'static str| {
-        Arg::new(key).long(key).value_name(value).required(true).help(help)
-    };
-    let sub = |name: &'static str, about: &'static str| Command::new(name).about(about);
-    group("issuer", "Shows and changes whose tokens are taken beside the cluster's own")
-        .subcommand(sub("list", "Shows them").visible_alias("ls"))
-        .subcommand(
-            sub("add", "Takes tokens that an issuer of OpenID Connect has signed")
-                .arg(name())
-                .arg(option(
-                    "url",
-                    "URL",
-                    "Where it is: the claim iss of its tokens; or ldap: the directory of ldap_url",
-                ))
-                .arg(
-                    option("audience", "TEXT", "For whom tokens must be made: their claim aud")
-                        .required(false),
-                )
-                .arg(
-                    option(
-                        "claim",
-                        "NAME=PATTERN",
-                        "What a token must say, with * for any characters",
-                    )
-                    .action(ArgAction::Append)
-                    .value_parser(claim),
-                )
-                .arg(
-                    option("role", "ROLE", "What whoever has such a token may do")
-                        .action(ArgAction::Append),
-                )
-                .arg(switch(
-                    "login",
-                    "login",
-                    "People log in there by browser, too: the console is its client TEXT",
-                ))
-                .arg(
-                    option(
-                        "scope",
-                        "SCOPE",
-                        "What else it is asked for when they do, such as offline_access",
-                    )
-                    .required(false)
-                    .requires("login")
-                    .action(ArgAction::Append),
-                )
-                .arg(
-                    option(
-                        "auth-param",
-                        "NAME=VALUE",
-                        "Extra parameter of the authorization request, such as access_type=offline",
-                    )
-                    .required(false)
-                    .requires("login")
-                    .action(ArgAction::Append)
-                    .value_parser(auth_param),
-                ),
+    let name = || argument("issuer", "NAME", "Name of the identity provider entry");
+    let single = |key: &'static str, value, help| option(key, key, value, help);
+    let repeated = |key, value, help| single(key, value, help).action(ArgAction::Append);
+    let add = verb("add", "Map the users of an OIDC provider or LDAP directory to roles").args([
+        name(),
+        single(
+            "url",
+            "URL",
+            "OIDC issuer URL (the iss claim), or `ldap` for the server in ldap_url",
         )
-        .subcommand(sub("remove", "Takes its tokens no longer").visible_alias("rm").arg(name()))
+        .required(true),
+        single(
+            "audience",
+            "TEXT",
+            "Required audience (the aud claim); with --login, the client ID",
+        ),
+        repeated(
+            "claim",
+            "NAME=PATTERN",
+            "Claim that must match, with * as a wildcard; repeatable",
+        )
+        .required(true)
+        .value_parser(claim),
+        repeated("role", "ROLE", "Role of the matching users; repeatable").required(true),
+        switch("login", "login", "Offer this provider for single sign-on (SSO) in the console"),
+        repeated(
+            "scope",
+            "SCOPE",
+            "Additional scope to request, such as offline_access; repeatable",
+        )
+        .requires("login"),
+        repeated(
+            "auth-param",
+            "NAME=VALUE",
+            "Extra parameter of the authorization request, such as access_type=offline; repeatable",
+        )
+        .requires("login")
+        .value_parser(auth_param),
+    ]);
+    noun("issuer", "Manage OIDC and LDAP identity providers").alias("issuers").subcommands([
+        verb("list", "List identity providers"),
+        verb("get", "Show an identity provider").arg(name()),
+        add,
+        verb("remove", "Delete an identity provider and stop accepting its tokens").arg(name()),
+    ])
 }
 
-fn claim(text: &str) -> Result<(String, String), String> {
+fn claim(text: &str) -> Result<(String, String), &'static str> {
     let parts =
         text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
-    let (name, pattern) = parts.ok_or("write NAME=PATTERN")?;
+    let (name, pattern) = parts.ok_or("expected NAME=PATTERN")?;
     Ok((name.to_owned(), pattern.to_owned()))
 }
 
@@ -234,93 +215,154 @@ fn issuer(flags: &ArgMatches) -> Value {
     let claims: Vec<_> = claims.collect();
     let roles: Vec<&String> = flags.get_many("role").into_iter().flatten().collect();
     let mut issuer = Map::new();
-    let mut say = |key: &str, value: Value| issuer.insert(key.to_owned(), value);
-    say("name", json!(text("issuer")));
-    say("url", json!(text("url")));
-    say("audience", json!(text("audience").map_or("", String::as_str)));
-    say("claims", json!(claims));
-    say("roles", json!(roles));
-    // Nodes of an earlier release do not know it.
+    let mut set = |key: &str, value: Value| issuer.insert(key.to_owned(), value);
+    set("name", json!(text("issuer")));
+    set("url", json!(text("url")));
+    set("audience", json!(text("audience").map_or("", String::as_str)));
+    set("claims", json!(claims));
+    set("roles", json!(roles));
+    // Older releases reject these fields, so they are sent only when used.
     if flags.get_flag("login") {
-        say("isForLogin", json!(true));
+        set("isForLogin", json!(true));
     }
     if let Some(scopes) = flags.get_many::<String>("scope") {
-        say("scopes", json!(scopes.collect::<Vec<_>>()));
+        set("scopes", json!(scopes.collect::<Vec<_>>()));
     }
     if let Some(parameters) = flags.get_many::<(String, String)>("auth-param") {
-        say("authParams", json!(parameters.collect::<Vec<_>>()));
+        set("authParams", json!(parameters.collect::<Vec<_>>()));
     }
     issuer.into()
 }
 
 pub(super) fn task(
-    group: &str,
+    noun: &str,
     flags: &ArgMatches,
     environment: impl Fn(&str) -> Option<String>,
 ) -> AccessTask {
     let reach = reach(flags, environment);
     let is_json = flags.get_flag("json");
-    // clap has checked that one of them is there, with what it needs.
-    let (name, flags) = flags.subcommand().unwrap_or(("list", flags));
-    let text = |key: &str| flags.get_one::<String>(key).cloned().unwrap_or_default();
-    let seconds = |key: &str, default: Duration| {
-        flags.get_one::<Duration>(key).copied().unwrap_or(default).as_secs()
+    // clap has checked that there is a subcommand.
+    let (verb, flags) = flags.subcommand().unwrap_or(("list", flags));
+    if (noun, verb) == ("role", "add") && !flags.contains_id("resource") {
+        return AccessTask::CreateRole { reach, is_json, role: text(flags, "role") };
+    }
+    let change = match (noun, verb) {
+        ("user", "grant-role") => role_change("bind", flags),
+        ("user", "revoke-role") => role_change("unbind", flags),
+        ("user", _) => user_change(verb, flags),
+        ("role", _) => role_change(verb, flags),
+        _ => other_change(noun, verb, flags),
     };
-    let password = || match flags.get_one::<String>("password_file") {
-        Some(file) => Password::OfFile(file.into()),
-        None if flags.get_flag("generate") => Password::Generated,
-        None => Password::Asked,
+    if let Some(change) = change {
+        return AccessTask::Change { reach, is_json, change };
+    }
+    let (shown, key) = match (noun, verb) {
+        ("user", _) => (AccessListing::Users, "user"),
+        ("role", _) => (AccessListing::Roles, "role"),
+        ("token", _) => (AccessListing::Tokens, "id"),
+        ("issuer", _) => (AccessListing::Issuers, "issuer"),
+        (_, "refusals") => (AccessListing::Refusals, ""),
+        _ => (AccessListing::Status, ""),
     };
-    let permission =
-        || json!({"role": text("role"), "resource": text("resource"), "action": text("action")});
-    let (change, password): (Value, Option<Password>) = match (group, name) {
-        ("user", "add") => {
-            let user = json!({"name": text("user"), "isAdmin": flags.get_flag("admin")});
-            (json!({"addUser": user}), Some(password()))
+    AccessTask::Show { reach, is_json, shown, only: (verb == "get").then(|| text(flags, key)) }
+}
+
+/// Returns the value of an argument, or an empty string if the command does not have it.
+fn text(flags: &ArgMatches, key: &str) -> String {
+    flags.try_get_one::<String>(key).ok().flatten().cloned().unwrap_or_default()
+}
+
+fn not_found(noun: &str, name: &str) -> String {
+    format!("{noun} {name:?} not found: see `quorate {noun} list`")
+}
+
+fn user_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+    let name = text(flags, "user");
+    let (body, action) = match verb {
+        "add" => {
+            (json!({"addUser": {"name": name, "isAdmin": flags.get_flag("admin")}}), "created")
         }
-        ("user", "password") => {
-            let overlap = seconds("overlap", Duration::ZERO);
-            let wanted = json!({"name": text("user"), "overlapSeconds": overlap});
-            (json!({"setPassword": wanted}), Some(password()))
+        "password" => {
+            let overlap = flags.get_one::<Duration>("overlap").map_or(0, Duration::as_secs);
+            let body = json!({"setPassword": {"name": name, "overlapSeconds": overlap}});
+            (body, "changed the password of")
         }
-        ("user", "disable" | "enable") => {
-            let wanted = json!({"name": text("user"), "isDisabled": name == "disable"});
-            (json!({"setDisabled": wanted}), None)
+        "disable" => (json!({"setDisabled": {"name": name, "isDisabled": true}}), "disabled"),
+        "enable" => (json!({"setDisabled": {"name": name, "isDisabled": false}}), "enabled"),
+        "remove" => (json!({"removeUser": {"name": name}}), "deleted"),
+        _ => return None,
+    };
+    let password = matches!(verb, "add" | "password").then(|| {
+        match flags.get_one::<String>("password_file") {
+            Some(file) => Password::OfFile(file.into()),
+            None if flags.get_flag("generate") => Password::Generated,
+            None => Password::Asked,
         }
-        ("user", "remove") => (json!({"removeUser": {"name": text("user")}}), None),
-        ("role", "grant") => (json!({"grant": permission()}), None),
-        ("role", "revoke") => (json!({"revoke": permission()}), None),
-        ("role", "bind") => (json!({"bind": {"role": text("role"), "name": text("user")}}), None),
-        ("role", "unbind") => {
-            (json!({"unbind": {"role": text("role"), "name": text("user")}}), None)
+    });
+    let success = format!("{action} user {name:?}");
+    Some(AccessChange { body, password, success, not_found: not_found("user", &name) })
+}
+
+fn role_change(verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+    let [role, user, resource, action] =
+        ["role", "user", "resource", "action"].map(|key| text(flags, key));
+    let permission = json!({"role": role, "resource": resource, "action": action});
+    let binding = json!({"role": role, "name": user});
+    let (body, success) = match verb {
+        "add" | "grant" => (
+            json!({"grant": permission}),
+            format!("granted {action} on {resource} to role {role:?}"),
+        ),
+        "revoke" => (
+            json!({"revoke": permission}),
+            format!("revoked {action} on {resource} from role {role:?}"),
+        ),
+        "bind" => (json!({"bind": binding}), format!("assigned role {role:?} to user {user:?}")),
+        "unbind" => {
+            (json!({"unbind": binding}), format!("removed role {role:?} from user {user:?}"))
         }
-        ("role", "remove") => (json!({"unbind": {"role": text("role")}}), None),
+        "remove" => (json!({"unbind": {"role": role}}), format!("deleted role {role:?}")),
+        _ => return None,
+    };
+    let not_found = match verb {
+        "revoke" => format!(
+            "permission {action} on {resource} not found in role {role:?}: see `quorate role list`"
+        ),
+        "unbind" => format!("role {role:?} not found on user {user:?}: see `quorate user list`"),
+        _ => not_found("role", &role),
+    };
+    Some(AccessChange { body, password: None, success, not_found })
+}
+
+/// Returns the change that a `token`, `issuer` or `auth` command requests, if any.
+fn other_change(noun: &str, verb: &str, flags: &ArgMatches) -> Option<AccessChange> {
+    let name = text(flags, if noun == "token" { "id" } else { "issuer" });
+    let (body, success) = match (noun, verb) {
         ("token", "add") => {
-            let roles: Option<Vec<String>> =
-                flags.get_many("role").map(|roles| roles.cloned().collect());
-            let seconds = seconds("expires", Duration::from_hours(90 * 24));
-            let wanted = json!({"name": text("user"), "roles": roles, "seconds": seconds});
-            (json!({"addToken": wanted}), None)
+            let roles: Option<Vec<&String>> = flags.get_many("role").map(Iterator::collect);
+            let lifetime = flags.get_one("expires").copied().unwrap_or(DEFAULT_TOKEN_LIFETIME);
+            let token =
+                json!({"name": text(flags, "user"), "roles": roles, "seconds": lifetime.as_secs()});
+            (json!({"addToken": token}), "created a token".to_owned())
         }
-        ("token", "revoke") => (json!({"revokeToken": {"id": text("id")}}), None),
-        ("issuer", "add") => (json!({"addIssuer": issuer(flags)}), None),
-        ("issuer", "remove") => (json!({"removeIssuer": {"name": text("issuer")}}), None),
-        ("auth", "rotate-keys") => (json!("rotateKeys"), None),
+        ("token", "revoke") => {
+            (json!({"revokeToken": {"id": name}}), format!("revoked token {name:?}"))
+        }
+        ("issuer", "add") => {
+            (json!({"addIssuer": issuer(flags)}), format!("saved issuer {name:?}"))
+        }
+        ("issuer", "remove") => {
+            (json!({"removeIssuer": {"name": name}}), format!("deleted issuer {name:?}"))
+        }
+        ("auth", "rotate-keys") => {
+            (json!("rotateKeys"), "rotated the token signing key".to_owned())
+        }
         ("auth", mode @ ("off" | "observe" | "enforce")) => {
-            let is_anyway = mode == "enforce" && flags.get_flag("anyway");
-            (json!({"mode": {"mode": mode, "anyway": is_anyway}}), None)
+            let anyway = mode == "enforce" && flags.get_flag("anyway");
+            let body = json!({"mode": {"mode": mode, "anyway": anyway}});
+            (body, format!("set the access control mode to {mode}"))
         }
-        (group, name) => {
-            let shown = match (group, name) {
-                ("user", _) => AccessListing::Users,
-                ("role", _) => AccessListing::Roles,
-                ("token", _) => AccessListing::Tokens,
-                ("issuer", _) => AccessListing::Issuers,
-                (_, "refusals") => AccessListing::Refusals,
-                _ => AccessListing::Status,
-            };
-            return AccessTask::Show { reach, is_json, shown };
-        }
+        _ => return None,
     };
-    AccessTask::Change { reach, is_json, change, password }
+    Some(AccessChange { body, password: None, success, not_found: not_found(noun, &name) })
 }

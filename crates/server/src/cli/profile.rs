@@ -1,16 +1,16 @@
-//! A person's own settings of the command line: which server, and what proves who asks.
+//! CLI profiles: named sets of connection options.
 //!
-//! The file is `$QUORATE_PROFILES`, else `quorate/profiles.toml` in the folder for settings of the system. Each
-//! table in it is a profile; its keys are those of the variables without `QUORATE_`, in small letters.
+//! The file is `$QUORATE_PROFILES`, or `profiles.toml` in the CLI's configuration directory. Each table
+//! is a profile. Its keys are the environment variable names in lowercase, without `QUORATE_`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::ArgMatches;
 
-/// Profile that counts when none is chosen.
+/// The profile that is used when none is selected.
 const DEFAULT: &str = "default";
-/// What a profile may say.
+/// The keys that a profile accepts.
 const KEYS: [&str; 9] = [
     "server",
     "ca_file",
@@ -25,28 +25,31 @@ const KEYS: [&str; 9] = [
 
 type Profile = BTreeMap<String, String>;
 
-/// The chosen profile, as answers to questions for variables. Without a file there is none.
+/// Returns the CLI's configuration directory, or `None` if there is no home directory.
+pub(super) fn directory(environment: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    let path = |name: &str| environment(name).filter(|text| !text.is_empty()).map(PathBuf::from);
+    let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")))?;
+    Some(base.join("quorate"))
+}
+
+/// Returns the selected profile, or an empty one if none is selected and there is no default.
 ///
 /// # Errors
-/// The file cannot be read, or has no such profile.
+/// The file cannot be read, is malformed, or does not have the selected profile.
 pub(super) fn chosen(
     name: Option<&String>,
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<Profile, String> {
     let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
-    let folder = || {
-        let settings = variable("XDG_CONFIG_HOME").map(PathBuf::from);
-        settings.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")))
-    };
     let file = variable("QUORATE_PROFILES").map(PathBuf::from);
-    let file = file.or_else(|| Some(folder()?.join("quorate/profiles.toml")));
+    let file = file.or_else(|| Some(directory(&environment)?.join("profiles.toml")));
     let chosen = name.cloned().or_else(|| variable("QUORATE_PROFILE"));
     let read = file.as_ref().map(std::fs::read);
     let shown = file.unwrap_or_default();
     let text = match read {
         Some(Ok(bytes)) => crate::config::file::text(&shown, bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(format!("{}: {error}", shown.display()));
+            return Err(format!("cannot read {}: {error}", shown.display()));
         }
         Some(Err(_)) | None => String::new(),
     };
@@ -55,18 +58,21 @@ pub(super) fn chosen(
     let Some(profile) = profiles.remove(chosen.as_deref().unwrap_or(DEFAULT)) else {
         return match chosen {
             None => Ok(Profile::new()),
-            Some(name) => Err(format!("{}: there is no profile {name}", shown.display())),
+            Some(name) => Err(format!("profile {name:?} not found in {}", shown.display())),
         };
     };
     match profile.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        Some(key) => {
-            Err(format!("{}: {key} is not known, but {}", shown.display(), KEYS.join(", ")))
-        }
+        Some(key) => Err(format!(
+            "{}: unknown key {key:?}; valid keys are {}",
+            shown.display(),
+            KEYS.join(", ")
+        )),
         None => Ok(profile),
     }
 }
 
-/// What proves who asks is shown to the profile's own server alone, and only where no other proof is given.
+/// Removes the profile's credentials if another server is selected or the cluster secret is passed as
+/// a flag.
 pub(super) fn bound(
     profile: &mut Profile,
     flags: &ArgMatches,
@@ -83,7 +89,7 @@ pub(super) fn bound(
     }
 }
 
-/// What a variable says, or else the profile.
+/// Returns the value of an environment variable, or else the profile's value for it.
 pub(super) fn variable(
     profile: &Profile,
     environment: impl Fn(&str) -> Option<String>,
@@ -99,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_profile_says_what_no_variable_does() {
+    fn profile_supplies_values_that_no_variable_sets() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("quorate/profiles.toml");
         std::fs::create_dir(file.parent().unwrap()).unwrap();
@@ -123,8 +129,8 @@ mod tests {
         assert_eq!(server(Some("prod"), &[]).as_deref(), Ok("https://b:2"));
         assert_eq!(server(None, &[("QUORATE_PROFILE", "prod")]).as_deref(), Ok("https://b:2"));
         assert_eq!(server(None, &[("QUORATE_SERVER", "c")]).as_deref(), Ok("c"));
-        assert!(server(Some("other"), &[]).unwrap_err().contains("there is no profile other"));
-        assert!(server(Some("bad"), &[]).unwrap_err().contains("port is not known"));
+        assert!(server(Some("other"), &[]).unwrap_err().contains("profile \"other\" not found"));
+        assert!(server(Some("bad"), &[]).unwrap_err().contains("unknown key \"port\""));
         assert_eq!(server(None, &[("QUORATE_PROFILES", "/nowhere")]).as_deref(), Ok(""));
     }
 }

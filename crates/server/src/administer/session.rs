@@ -1,0 +1,180 @@
+//! `quorate login`, `logout`, `whoami` and `version`.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context as _, Error, bail};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::client::{Reach, Remote};
+use super::denial::CredentialKind;
+use super::endpoints::Endpoints;
+use super::logins::{self, SavedLogin};
+use super::show::{complain, harmless, row, table};
+use super::{finish, good, status};
+use crate::clock;
+use crate::text::date::iso8601;
+
+/// A command about the CLI's own identity.
+#[derive(Debug)]
+pub(crate) struct SessionTask {
+    pub(crate) reach: Reach,
+    pub(crate) is_json: bool,
+    pub(crate) action: SessionAction,
+}
+
+#[derive(Debug)]
+pub(crate) enum SessionAction {
+    Login,
+    Logout { all: bool },
+    WhoAmI,
+    Version { with_server: bool },
+}
+
+/// The response of `/quorate/v1/me`.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Identity {
+    /// Empty for an anonymous caller, and while access control is off.
+    user: String,
+    is_admin: bool,
+    mode: String,
+    /// The permitted actions in each cluster area.
+    areas: BTreeMap<String, String>,
+    /// The actions permitted on at least one resource of each visible namespace.
+    pub(super) namespaces: BTreeMap<String, String>,
+}
+
+impl Identity {
+    pub(super) async fn fetch(server: &Remote) -> anyhow::Result<Self> {
+        let response = server.get("/quorate/v1/me").await.map_err(Error::msg)?;
+        serde_json::from_value(good(&response).map_err(Error::msg)?)
+            .context("unexpected response from /quorate/v1/me")
+    }
+}
+
+impl SessionTask {
+    /// Runs the command, prints the result and returns the exit code.
+    pub(crate) fn run(self) -> ExitCode {
+        finish(async {
+            let result = match self.action {
+                SessionAction::Login => self.log_in().await,
+                SessionAction::Logout { all } => self.log_out(all),
+                SessionAction::WhoAmI => self.whoami().await,
+                SessionAction::Version { with_server } => self.version(with_server).await,
+            };
+            result.map_err(|error| format!("{error:#}"))
+        })
+    }
+
+    fn logins_file(&self) -> anyhow::Result<&Path> {
+        let file = self.reach.logins_file.as_deref();
+        file.context("cannot locate the saved logins: set HOME or XDG_CONFIG_HOME")
+    }
+
+    async fn log_in(&self) -> anyhow::Result<String> {
+        let file = self.logins_file()?;
+        let servers = Endpoints::parse(&self.reach.server)?.urls();
+        let shown = servers.join(",");
+        let user = self.reach.username.clone().map_or_else(prompt_user, Ok)?;
+        let reach = Reach { username: Some(user.clone()), ..self.reach.clone() };
+        let server = Remote::open(&reach).map_err(Error::msg)?;
+        let Some(issued) = server.request_token().await.map_err(Error::msg)? else {
+            bail!(
+                "login failed for user {user:?}: incorrect user name or password. {shown} does not \
+                 enforce access control, so commands work without a login"
+            );
+        };
+        let login = SavedLogin { servers, user: user.clone(), token: issued.access_token };
+        logins::save(file, login)?;
+        if self.reach.token.is_some() || self.reach.token_file.is_some() {
+            complain(
+                "warning: a token from a flag, the environment or the profile takes precedence over \
+                 this login",
+            );
+        }
+        let expires_ms = clock::unix_ms().saturating_add(issued.token_ttl.saturating_mul(1000));
+        if self.is_json {
+            let result = json!({"server": shown, "user": user, "expiresMs": expires_ms});
+            return Ok(format!("{result:#}\n"));
+        }
+        Ok(format!("logged in to {shown} as {user:?} until {}\n", iso8601(expires_ms)))
+    }
+
+    fn log_out(&self, all: bool) -> anyhow::Result<String> {
+        let servers = Endpoints::parse(&self.reach.server)?.urls();
+        let deleted = logins::delete(self.logins_file()?, |login| all || login.overlaps(&servers))?;
+        let deleted: Vec<_> = deleted.iter().map(|login| login.servers.join(",")).collect();
+        Ok(if self.is_json {
+            format!("{:#}\n", json!({"loggedOut": deleted}))
+        } else if !deleted.is_empty() {
+            deleted.iter().map(|server| format!("logged out of {}\n", harmless(server))).collect()
+        } else if all {
+            "not logged in to any server\n".to_owned()
+        } else {
+            format!("not logged in to {}\n", servers.join(","))
+        })
+    }
+
+    async fn whoami(&self) -> anyhow::Result<String> {
+        let server = Remote::open(&self.reach).map_err(Error::msg)?;
+        let identity = Identity::fetch(&server).await?;
+        if self.is_json {
+            return Ok(serde_json::to_string_pretty(&identity)? + "\n");
+        }
+        let permitted = |actions: &BTreeMap<String, String>| {
+            let actions = actions.iter().filter(|(_, letters)| !letters.is_empty());
+            let list: Vec<_> =
+                actions.map(|(name, letters)| format!("{name} ({letters})")).collect();
+            if list.is_empty() { "-".to_owned() } else { list.join(", ") }
+        };
+        let credential = match server.credential() {
+            CredentialKind::None => "none",
+            CredentialKind::Password(_) => "password",
+            CredentialKind::SavedLogin(_) => "saved login",
+            CredentialKind::Token => "token",
+            CredentialKind::OperatorKey(_) => "operator key",
+            CredentialKind::ClusterSecret => "cluster secret",
+        };
+        Ok(table(&[
+            row(["user", if identity.user.is_empty() { "anonymous" } else { &identity.user }]),
+            row(["server", &Endpoints::parse(&self.reach.server)?.urls().join(",")]),
+            row(["credential", credential]),
+            row(["access control", &identity.mode]),
+            row(["administrator", if identity.is_admin { "yes" } else { "no" }]),
+            row(["namespaces", &permitted(&identity.namespaces)]),
+            row(["cluster areas", &permitted(&identity.areas)]),
+        ]))
+    }
+
+    async fn version(&self, with_server: bool) -> anyhow::Result<String> {
+        const CLIENT: &str = env!("CARGO_PKG_VERSION");
+        let mut server_version = None;
+        if with_server {
+            let server = Remote::open(&self.reach).map_err(Error::msg)?;
+            let status = status(&server).await.map_err(Error::msg)?;
+            let release = status.get("release").and_then(|release| release.as_str());
+            server_version = Some(harmless(release.unwrap_or("unknown")));
+        }
+        Ok(match server_version {
+            _ if self.is_json => {
+                format!("{:#}\n", json!({"client": CLIENT, "server": server_version}))
+            }
+            Some(version) => format!("quorate {CLIENT}\nserver {version}\n"),
+            None => format!("quorate {CLIENT}\n"),
+        })
+    }
+}
+
+fn prompt_user() -> anyhow::Result<String> {
+    if !std::io::stdin().is_terminal() {
+        bail!("no user name was given: run `quorate login USER`");
+    }
+    write!(std::io::stderr(), "User name: ")?;
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line).context("cannot read the user name")?;
+    Ok(line.trim().to_owned())
+}

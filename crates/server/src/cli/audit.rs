@@ -1,0 +1,66 @@
+//! Arguments of `quorate audit`.
+
+use std::time::Duration;
+
+use clap::{Arg, ArgMatches, Command};
+
+use super::arguments::{option, switch};
+use super::connection::{reach, server_flags};
+use super::output::json_flag;
+use crate::administer::access::AccessTask;
+use crate::config::duration;
+use crate::text::pairs::encoded;
+
+const DEFAULT_SINCE: Duration = Duration::from_hours(24);
+
+fn filters() -> [Arg; 3] {
+    [
+        option("since", "since", "DURATION", "Maximum age of the records [default: 24h]")
+            .value_parser(duration),
+        option("user", "user", "USER", "Show only the records of this user"),
+        switch(
+            "refused",
+            "refused",
+            "Show only requests that were denied, or would be in enforce mode",
+        ),
+    ]
+}
+
+pub(super) fn command() -> Command {
+    Command::new("audit")
+        .about("Query or verify the audit log of all nodes")
+        .args(filters())
+        .arg(json_flag())
+        .args(server_flags())
+        .subcommand(
+            Command::new("list")
+                .about("List audit records; same as `quorate audit` without a subcommand")
+                .visible_alias("ls")
+                .aliases(["get", "show"])
+                .args(filters()),
+        )
+        .subcommand(
+            Command::new("verify")
+                .about("Verify the hash chains; exit with 1 if a record was changed or removed")
+                .alias("check"),
+        )
+}
+
+pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
+    let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
+    // A filter can come before or after `list`.
+    let levels = match flags.subcommand() {
+        Some(("verify", _)) => return AccessTask::CheckAudit { reach, is_json },
+        Some((_, inner)) => [inner, flags],
+        None => [flags, flags],
+    };
+    let since = levels.iter().find_map(|it| it.get_one::<Duration>("since"));
+    let mut query = format!("since={}s", since.unwrap_or(&DEFAULT_SINCE).as_secs());
+    if let Some(user) = levels.iter().find_map(|it| it.get_one::<String>("user")) {
+        query.push_str(&format!("&user={}", encoded(user)));
+    }
+    if levels.iter().any(|it| it.get_flag("refused")) {
+        query.push_str("&refused=true");
+    }
+    AccessTask::Audit { reach, is_json, query }
+}

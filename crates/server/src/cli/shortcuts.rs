@@ -1,0 +1,112 @@
+//! Rewrites the arguments before parsing: moves common flags from before the command name to after
+//! it, and translates command spellings that people know from etcdctl and consul.
+
+use std::ffi::OsString;
+
+use super::connection::server_flags;
+
+/// Alternative spellings and the commands that they stand for.
+pub(super) const SHORTCUTS: &[(&[&str], &[&str])] = &[
+    (&["snapshot", "save"], &["backup"]),
+    (&["snapshot", "create"], &["backup"]),
+    (&["snapshot", "restore"], &["restore"]),
+    (&["snapshot", "status"], &["check"]),
+    (&["snapshot", "inspect"], &["check"]),
+    (&["backup", "save"], &["backup"]),
+    (&["backup", "create"], &["backup"]),
+    (&["backup", "restore"], &["restore"]),
+    (&["backup", "verify"], &["check"]),
+    (&["endpoint", "health"], &["health"]),
+    (&["endpoint", "status"], &["status"]),
+    (&["auth", "login"], &["login"]),
+    (&["auth", "logout"], &["logout"]),
+    (&["auth", "whoami"], &["whoami"]),
+    (&["gray"], &["config", "gray"]),
+];
+
+/// Returns the arguments in the form that the command definitions accept.
+pub(super) fn expand(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut arguments = arguments.into_iter();
+    let mut expanded: Vec<_> = arguments.next().into_iter().collect();
+    let arguments: Vec<_> = arguments.collect();
+    let (leading, rest) = split_flags(&arguments);
+    let Some((first, rest)) = rest.split_first() else {
+        // Without a command, the flags have no effect and the help is shown.
+        return expanded;
+    };
+    if ["help", "--help", "-h", "--version", "-V"].iter().any(|word| first == word) {
+        expanded.extend([first].into_iter().chain(rest).cloned());
+        return expanded;
+    }
+    let (between, after) = split_flags(rest);
+    let shortcut = SHORTCUTS.iter().find_map(|(spelling, command)| match (spelling, after) {
+        ([one], _) if first == one => Some((command, after)),
+        ([one, two], [second, after @ ..]) if first == one && second == two => {
+            Some((command, after))
+        }
+        _ => None,
+    });
+    match shortcut {
+        Some((command, after)) => {
+            expanded.extend(command.iter().map(OsString::from));
+            expanded.extend([leading, between, after].concat());
+        }
+        None => expanded.extend([std::slice::from_ref(first), leading, rest].concat()),
+    }
+    expanded
+}
+
+/// Splits `arguments` after the common flags, with their values, that they start with.
+fn split_flags(arguments: &[OsString]) -> (&[OsString], &[OsString]) {
+    let mut names =
+        ["--output", "-o", "--namespace", "-n", "--group", "-g"].map(String::from).to_vec();
+    for flag in server_flags() {
+        let aliases = flag.get_all_aliases().unwrap_or_default();
+        names.extend(flag.get_long().into_iter().chain(aliases).map(|long| format!("--{long}")));
+        names.extend(flag.get_short().map(|short| format!("-{short}")));
+    }
+    let mut count = 0;
+    while let Some(word) = arguments.get(count).map(|word| word.to_string_lossy()) {
+        // The value is attached, as in `--server=URL` or `-ojson`.
+        let has_value = |name: &String| {
+            word.strip_prefix(name.as_str())
+                .is_some_and(|rest| name.len() == 2 || rest.starts_with('='))
+        };
+        if names.iter().any(|name| *name == word) {
+            count += 2;
+        } else if word == "--json" || names.iter().any(has_value) {
+            count += 1;
+        } else {
+            break;
+        }
+    }
+    arguments.split_at(count.min(arguments.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expand_moves_common_flags_and_translates_spellings() {
+        for (line, expected) in [
+            ("--server X config ls", "config --server X ls"),
+            ("-s X -ojson --profile=p --json user ls", "user -s X -ojson --profile=p --json ls"),
+            ("-n gray config get gray", "config -n gray get gray"),
+            ("-n dev gray -g G list", "config gray -n dev -g G list"),
+            ("--endpoints X snapshot -u me save f", "backup --endpoints X -u me f"),
+            ("snapshot restore f --data-dir d", "restore f --data-dir d"),
+            ("backup --out save", "backup --out save"),
+            ("serve --data-dir d --peers p", "serve --data-dir d --peers p"),
+            ("--server X help user", "help user"),
+            ("--servers X status", "--servers X status"),
+            ("status --server", "status --server"),
+            ("--server", ""),
+        ] {
+            let words = |line: &str| -> Vec<OsString> {
+                format!("quorate {line}").split_whitespace().map(Into::into).collect()
+            };
+            assert_eq!(expand(words(line)), words(expected), "{line}");
+        }
+    }
+}

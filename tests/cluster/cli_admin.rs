@@ -257,6 +257,20 @@ async fn denial_advice_matches_the_credential() {
         assert!(error.starts_with(&format!("quorate: {start}: ")), "{flags}: {error}");
         assert!(error.contains(advice) && !error.contains("401"), "{flags}: {error}");
     }
+    let error = shell.run(&format!("-s {server} -u dev user ls")).await.refused();
+    assert!(error.contains("no password was given"), "{error}");
+    let error = shell.run(&format!("-s {server} --token-file ~/token user ls")).await.refused();
+    assert!(error.contains("Use the credentials of an administrator"), "{error}");
+}
+
+#[tokio::test]
+async fn denial_names_user_action_and_resource() {
+    let guarded = Guarded::start(1).await;
+    let words = ["config", "get", "prod/orders/app.yml", "--server", &url(&guarded.cluster)];
+    let error =
+        quorate_with(&words, &[("QUORATE_TOKEN", guarded.token("dev"))], "").await.refused();
+    let expected = r#"user "dev" does not have read permission on config "prod:orders:app.yml""#;
+    assert!(error.contains(expected), "{error}");
 }
 
 #[tokio::test]

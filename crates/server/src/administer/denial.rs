@@ -119,7 +119,12 @@ impl Denial<'_> {
         if message.starts_with(FORBIDDEN) {
             let fallback = || format!("{} does not authorize {request}", credential.describe());
             let detail = detail.map_or_else(fallback, Into::into);
-            let advice = credential.advice_if_forbidden();
+            // No role can grant access to these routes.
+            let advice = if request.contains("/quorate/v1/access") {
+                "Use the credentials of an administrator"
+            } else {
+                credential.advice_if_forbidden()
+            };
             return Some(format!("permission denied: {detail}. {advice}"));
         }
         // While access control is not enforced, administration is limited to the node's host.

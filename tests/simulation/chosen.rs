@@ -1,5 +1,5 @@
-//! Faults that few of the other seeds find at the right moment, or that are tried with few others: each has
-//! seeds of its own.
+//! Dedicated seeds for faults that random seeds rarely time correctly, or that must run with few
+//! other faults.
 
 use crate::check;
 use crate::plan::{Fault, seeds_of};

@@ -1,4 +1,4 @@
-//! Clients that write and read at the nodes and note what they were promised.
+//! Simulated clients that write and read configs and record each operation in the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::{Running, World};
 
-/// A client waits so much longer than the deadline it gave: the node may be paused.
+/// Extra time that a client waits after its request deadline, because the node may be paused.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What a node's store has of a key, and at which revision.
+/// A node's entry for a key, and the store revision at which it was read.
 pub(crate) type Seen = (Option<ConfigDatum>, Revision);
 
 /// Writes until the safety phase is over.
@@ -53,7 +53,7 @@ fn draw(world: &World, running: &Running, key: usize, random: &mut Random) -> Ac
         3..9 => {
             let (datum, _) = running.node.store().config(&world.keys[key]);
             let stored = datum.and_then(|datum| world.history.lock().see(key, &datum.content()));
-            // Now and then one that is surely another.
+            // Sometimes expect a value that cannot match.
             let expected = stored.filter(|_| !random.per_mille(200)).unwrap_or(1);
             Action::CompareAndSet { expected, value }
         }
@@ -77,7 +77,7 @@ fn command(world: &World, key: usize, action: Action) -> Command {
     publish(key, content, expected)
 }
 
-/// Publishes as a client does.
+/// Builds a publish command.
 pub(crate) fn publish(key: GroupKey, content: Bytes, expected: Option<ExpectedMd5>) -> Command {
     Command::Publish(Publish {
         key,
@@ -92,7 +92,7 @@ pub(crate) fn publish(key: GroupKey, content: Bytes, expected: Option<ExpectedMd
     })
 }
 
-/// One write at one node. Gives whether it was acknowledged.
+/// Sends one write to a node, records it in the history and returns its outcome.
 pub(crate) async fn attempt(
     world: &Arc<World>,
     client: usize,
@@ -110,7 +110,7 @@ pub(crate) async fn attempt(
     let node = running.node.clone();
     let task = async move {
         let result = node.propose(command, deadline).await;
-        // What this node has at the moment of the answer.
+        // Capture the node's state at the moment of the response.
         (result, node.store().config(&group_key), node.store().fingerprint())
     };
     drop(running);
@@ -151,7 +151,7 @@ fn judge(
                 Applied::Absent => Outcome::Absent(revision),
                 Applied::Superseded => Outcome::Unknown,
                 Applied::Exists | Applied::TooManyReleases | Applied::InUse => {
-                    unreachable!("nobody asks for that here")
+                    unreachable!("the simulated clients send no command with this outcome")
                 }
             }
         }
@@ -173,7 +173,7 @@ fn judge(
 /// Reads until the safety phase is over.
 pub(crate) async fn read(world: Arc<World>, client: usize) {
     let mut random = world.random(&format!("reader {client}"));
-    // What this client saw at a node, by node, incarnation and key: never older later.
+    // Latest revision seen per node, incarnation and key. It must never decrease.
     let mut newest: BTreeMap<(usize, u64, usize), Revision> = BTreeMap::new();
     while !world.is_over.load(Ordering::Relaxed) {
         sleep(random.millis(world.plan.think.0..world.plan.think.1)).await;
@@ -194,7 +194,7 @@ pub(crate) async fn read(world: Arc<World>, client: usize) {
                 let Ok((datum, at)) = task.await else { continue };
                 let before = newest.insert(place, at).unwrap_or_default();
                 if before > at {
-                    world.broken(format!("n{home} was at revision {before}, then at {at}"));
+                    world.broken(format!("revision of n{home} went back from {before} to {at}"));
                 }
                 if let Some(datum) = datum {
                     world.history.lock().see(key, &datum.content());
@@ -204,7 +204,7 @@ pub(crate) async fn read(world: Arc<World>, client: usize) {
     }
 }
 
-/// One linearizable read at one node.
+/// Performs one linearizable read on a node. Returns whether it succeeded.
 pub(crate) async fn linearizable(
     world: &Arc<World>,
     client: usize,
@@ -225,12 +225,15 @@ pub(crate) async fn linearizable(
     let ended = timeout_at(deadline + PATIENCE, &mut task).await;
     let Ok(Ok(Some((datum, at)))) = ended else {
         task.abort();
-        trace!(world, "c{client} op {operation} read nothing");
+        trace!(world, "c{client} op {operation} read failed");
         return false;
     };
     let value = datum.map(|datum| (world.history.lock().see(key, &datum.content()), datum));
     if let Some((None, datum)) = &value {
-        world.broken(format!("n{home} has a content nobody wrote: {:?}", datum.content()));
+        world.broken(format!(
+            "n{home} returned content that was never written: {:?}",
+            datum.content()
+        ));
     }
     let value = value.and_then(|(value, _)| value);
     trace!(world, "c{client} op {operation} read {value:?} at revision {at}");
@@ -238,7 +241,8 @@ pub(crate) async fn linearizable(
     true
 }
 
-/// A read of what was acknowledged last, anywhere, with its revision as the least one.
+/// Reads the key of the last acknowledged write, with that write's revision as the minimum
+/// revision.
 async fn at_revision(world: &Arc<World>, home: usize, running: Running, random: &mut Random) {
     let Some(write) = world.history.lock().last_acknowledged().copied() else { return };
     let Outcome::Done(revision) = write.outcome else { return };

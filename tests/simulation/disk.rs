@@ -1,6 +1,6 @@
-//! A disk that forgets: files are real, but what was not synced is known, sector by sector and
-//! name by name, and a power loss takes part of it back. A killed process leaves it as it is: readable,
-//! and still not durable.
+//! Simulated disk. Files are real, but unsynced sectors and directory entries are tracked so that a
+//! power loss can roll some of them back. After a process kill, unsynced data stays readable and is
+//! still not durable.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,14 +13,14 @@ use crate::random::Random;
 
 const SECTOR: u64 = 512;
 
-/// What a crash does to data that was not synced.
+/// The effect of a crash on unsynced data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
-    /// The power goes, and all of it.
+    /// Power loss that discards all unsynced data.
     All,
-    /// The power goes. Some sectors had reached the disk, in any order.
+    /// Power loss after an arbitrary subset of the sectors reached the disk.
     Torn,
-    /// The process is killed: all can be read, until the power goes before it is synced.
+    /// Process kill. Unsynced data stays readable, but a later power loss can still discard it.
     Nothing,
 }
 
@@ -36,9 +36,9 @@ enum NameChange {
 struct Known {
     inode: u64,
     file: File,
-    /// The content of sectors that were written since the last sync, as it is durable.
+    /// Durable content of each sector that was written since the last sync.
     durable: BTreeMap<u64, Vec<u8>>,
-    /// Where writes had ended at the last two syncs that made something durable.
+    /// End offsets of the written data at the last two syncs that extended it.
     ends: [u64; 2],
     written_end: u64,
 }
@@ -46,7 +46,7 @@ struct Known {
 /// The disk of one node.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    /// Where removed files are kept until the removal is durable.
+    /// Directory that holds removed files until the removal is durable.
     grave: PathBuf,
     buried: u64,
     files: Vec<Known>,
@@ -55,16 +55,16 @@ pub(crate) struct Disk {
     pub(crate) syncs: u64,
 }
 
-/// What goes wrong while the node runs.
+/// Disk faults that are active while the node runs.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Faults {
     /// Every write to a file returns ENOSPC.
     pub(crate) is_full: bool,
-    /// Writes of new blocks return ENOSPC: those that zero a file.
+    /// Preallocation (a write of zeros) returns ENOSPC.
     pub(crate) is_nearly_full: bool,
     /// The next sync returns EIO.
     pub(crate) sync_fails: bool,
-    /// Milliseconds that a sync takes, at least and at most.
+    /// Minimum and maximum duration of a sync, in milliseconds.
     pub(crate) sync_millis: Option<(u64, u64)>,
 }
 
@@ -80,7 +80,7 @@ impl Disk {
         let at = match self.files.iter().position(|known| known.inode == inode) {
             Some(at) => at,
             None => {
-                // The clone keeps the inode from being given to another file.
+                // Keeping the file open prevents reuse of its inode number.
                 let file = file.try_clone()?;
                 let (durable, ends) = (BTreeMap::new(), [0; 2]);
                 self.files.push(Known { inode, file, durable, ends, written_end: 0 });
@@ -151,17 +151,17 @@ impl Disk {
                 | NameChange::Removed { .. }) => self.names.push(other),
             }
         }
-        // Nobody can read what has no name any more.
+        // Stop tracking unlinked files.
         self.files.retain(|known| known.file.metadata().is_ok_and(|it| it.nlink() > 0));
         Ok(())
     }
 
-    /// Whether a file has a name that is not durable.
+    /// Returns whether a rename is not yet durable.
     pub(crate) fn is_naming(&self) -> bool {
         self.names.iter().any(|change| matches!(change, NameChange::Renamed { .. }))
     }
 
-    /// The power goes, or only the process. Gives what was lost: sectors and names.
+    /// Simulates a crash. Returns the numbers of lost sectors and lost directory changes.
     pub(crate) fn crash(&mut self, loss: Loss, random: &mut Random) -> (usize, usize) {
         if loss == Loss::Nothing {
             return (0, 0);
@@ -176,23 +176,25 @@ impl Disk {
                 }
             }
         }
-        // Names become durable in their order.
+        // Directory changes become durable in order.
         let kept = if is_all { 0 } else { random.below(self.names.len() + 1) };
         let lost = self.names.split_off(kept);
         let names = lost.len();
         for change in lost.into_iter().rev() {
             match change {
                 NameChange::Created(path) => drop(fs::remove_file(path)),
-                NameChange::Renamed { from, to } => fs::rename(to, from).expect("rename back"),
-                NameChange::Removed { path, kept } => fs::rename(kept, path).expect("bring back"),
+                NameChange::Renamed { from, to } => fs::rename(to, from).expect("undo a rename"),
+                NameChange::Removed { path, kept } => {
+                    fs::rename(kept, path).expect("undo a removal")
+                }
             }
         }
         self.names.clear();
         (sectors, names)
     }
 
-    /// A place in a file whose damage must be noticed: durable, and followed by a record that was
-    /// written when it was.
+    /// Picks a file offset where corruption must be detected: the byte is durable, and a later
+    /// record was written after it became durable.
     pub(crate) fn provable(&self, random: &mut Random) -> Option<(File, u64)> {
         let candidates: Vec<_> = self
             .files
@@ -206,7 +208,7 @@ impl Disk {
     }
 }
 
-/// A sector as it is, as far as the file goes.
+/// Reads a sector. The result is shorter at the end of the file.
 fn read_sector(file: &File, sector: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(SECTOR).unwrap_or(512)];
     let mut read = 0;
@@ -220,7 +222,7 @@ fn read_sector(file: &File, sector: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Turns one bit.
+/// Flips one bit.
 pub(crate) fn flip(file: &File, at: u64, bit: u32) -> io::Result<()> {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;

@@ -1,6 +1,6 @@
-//! The order in which tasks run. Which tasks tokio wakes at a moment is decided by what happened,
-//! but not in which order: its watch channels keep their waiters in random places. So a task that
-//! is woken only takes its place in a round, and the round runs by the tasks' numbers.
+//! Deterministic task scheduler. The set of tasks that tokio wakes is deterministic, but their
+//! order is not, because watch channels assign waiters to random slots. A woken task therefore only
+//! joins the next round, and each round runs in task ID order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -18,14 +18,14 @@ pub(crate) struct Gate(Mutex<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     numbers: u64,
-    /// The next round.
+    /// Tasks queued for the next round.
     waiting: BTreeMap<u64, Waker>,
-    /// Those of this round that have not run yet.
+    /// Tasks of the current round that have not run yet.
     admitted: BTreeSet<u64>,
     usher: Option<Waker>,
 }
 
-/// A task of none of the nodes.
+/// A scheduled task that belongs to no node.
 struct Gated<F> {
     gate: Arc<Gate>,
     number: u64,
@@ -45,12 +45,12 @@ impl<F: Future> Future for Gated<F> {
 }
 
 impl Gate {
-    /// A gate on the runtime of the caller.
+    /// Starts a scheduler on the current runtime.
     pub(crate) fn open() -> Arc<Self> {
         let gate = Arc::new(Self::default());
         let usher = Arc::downgrade(&gate);
-        // Woken by the first of a round, it stands in tokio's queue behind all that were woken
-        // with that one.
+        // The first task of a round wakes the dispatcher, so tokio queues the dispatcher behind all
+        // tasks that were woken at the same time.
         let usher = poll_fn(move |context| match usher.upgrade() {
             Some(gate) => gate.begin_round(context.waker()),
             None => Poll::Ready(()),
@@ -71,14 +71,14 @@ impl Gate {
         Poll::Pending
     }
 
-    /// Numbers a task.
+    /// Allocates a task ID.
     pub(crate) fn number(&self) -> u64 {
         let mut inner = self.0.lock();
         inner.numbers += 1;
         inner.numbers
     }
 
-    /// Whether a task may run. If not, it is woken when it may.
+    /// Returns whether the task may run now. Otherwise queues it for the next round.
     pub(crate) fn admits(&self, number: u64, waker: &Waker) -> bool {
         let mut inner = self.0.lock();
         if inner.admitted.remove(&number) {
@@ -93,7 +93,7 @@ impl Gate {
         false
     }
 
-    /// A task that was to run cannot.
+    /// Removes a task that cannot run from the current round.
     pub(crate) fn forget(&self, number: u64) {
         self.0.lock().admitted.remove(&number);
     }

@@ -1,20 +1,19 @@
-//! What clients asked for and what they were promised, in the order in which it happened.
-//! Shared with `tests/chaos`.
+//! Ordered history of client operations and their outcomes. Shared with `tests/chaos`.
 
-#![allow(dead_code, reason = "each of the two uses its own part")]
+#![allow(dead_code, reason = "the simulation and the chaos test each use only a part")]
 
 use std::collections::BTreeMap;
 
 use quorate_core::time::Revision;
 
-/// A content, unique in a run: the number of the write that made it.
+/// Sequence number of a write. It identifies the written content within a run.
 pub(crate) type Value = u32;
 
-/// What a client asks for.
+/// The operation that a client requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Publish(Value),
-    /// Publish if the config has this content, or does not exist.
+    /// Publishes if the config has the expected content or does not exist.
     CompareAndSet {
         expected: Value,
         value: Value,
@@ -25,7 +24,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// What it would write.
+    /// Returns the value that this action writes, if any.
     pub(crate) const fn value(self) -> Option<Value> {
         match self {
             Self::Publish(value) | Self::CompareAndSet { value, .. } => Some(value),
@@ -34,29 +33,31 @@ impl Action {
     }
 }
 
-/// What the client was told.
+/// The result that the client received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// Nothing, or that nothing is known: it may have happened, or happen later.
+    /// No response, or "outcome unknown". The operation may have been applied, or may be applied
+    /// later.
     Unknown,
-    /// That nothing was written, and will not be.
+    /// The write was rejected and will never be applied.
     Refused,
-    /// Written, or removed.
+    /// The publish or removal was applied.
     Done(Revision),
-    /// Removed, if it was there: HTTP answers both alike.
+    /// The config was removed or did not exist. The HTTP API does not distinguish the two.
     Gone(Revision),
-    /// Compare-and-set found another content.
+    /// Compare-and-set found different content.
     Mismatch(Revision),
-    /// The same, without word of when: HTTP names the revision that the node had then reached.
+    /// Compare-and-set mismatch at an unknown revision. HTTP reports only the node's current
+    /// revision.
     Differed,
-    /// Removed something that was not there.
+    /// The config to remove did not exist.
     Absent(Revision),
-    /// Read.
+    /// The result of a read.
     Value(Option<Value>),
 }
 
 impl Outcome {
-    /// The revision at which the write was applied.
+    /// Returns the revision at which the write was applied.
     pub(crate) const fn revision(self) -> Option<Revision> {
         match self {
             Self::Done(revision)
@@ -74,7 +75,7 @@ pub(crate) struct Operation {
     pub(crate) client: usize,
     pub(crate) key: usize,
     pub(crate) action: Action,
-    /// Moments are counted, not measured: nothing happens at the same time.
+    /// Logical time of the invocation. No two events share a timestamp.
     pub(crate) invoked: u64,
     pub(crate) returned: Option<u64>,
     pub(crate) outcome: Outcome,
@@ -83,7 +84,7 @@ pub(crate) struct Operation {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) operations: Vec<Operation>,
-    /// Contents that anybody saw, by key, with the moment when it was first seen.
+    /// Logical time at which each key and content was first observed.
     pub(crate) seen: BTreeMap<(usize, String), u64>,
     moment: u64,
     values: Value,
@@ -95,13 +96,13 @@ impl History {
         self.moment
     }
 
-    /// A content that nobody has written yet.
+    /// Returns a value that has not been written yet.
     pub(crate) fn fresh(&mut self) -> Value {
         self.values += 1;
         self.values
     }
 
-    /// Gives the number of the operation.
+    /// Records an invocation and returns the operation's index.
     pub(crate) fn invoke(&mut self, client: usize, key: usize, action: Action) -> usize {
         let invoked = self.now();
         let (returned, outcome) = (None, Outcome::Unknown);
@@ -115,7 +116,7 @@ impl History {
         (operation.returned, operation.outcome) = (returned, outcome);
     }
 
-    /// Notes a content that was read, and gives its number.
+    /// Records that content was read, and returns its value.
     pub(crate) fn see(&mut self, key: usize, content: &[u8]) -> Option<Value> {
         let now = self.now();
         let text = String::from_utf8_lossy(content).into_owned();
@@ -124,14 +125,14 @@ impl History {
         value
     }
 
-    /// The newest acknowledged write of any client.
+    /// Returns the latest acknowledged write of any client.
     pub(crate) fn last_acknowledged(&self) -> Option<&Operation> {
         let written = |it: &&Operation| matches!(it.outcome, Outcome::Done(_));
         self.operations.iter().rev().take(50).find(written)
     }
 }
 
-/// The text of a value: some bytes more, so that logs and snapshots fill.
+/// Returns the content for a value, padded so that logs and snapshots grow.
 pub(crate) fn content(value: Value) -> String {
     format!("v{value} {}", "x".repeat(40 + value as usize % 120))
 }

@@ -1,5 +1,6 @@
-//! Services' instances: some that live as long as the world, by beats or by a connection, and some
-//! that come and go. Connections end with their node, and their clients come back at another one.
+//! Service instance workload. Long-lived instances stay registered through heartbeats or a
+//! connection; short-lived ones register and deregister. A connection closes when its node goes
+//! down, and the client reconnects to another node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,34 +16,35 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
-/// How often an instance says that it is there.
+/// Heartbeat interval of an instance.
 const BEAT: Duration = Duration::from_secs(5);
-/// For a call to a node: it may be paused.
+/// Timeout for a call to a node, which may be paused.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What clients were promised.
+/// The registrations and deregistrations that nodes acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
-    /// Instances that are there for good, by their ports.
+    /// Registration time of each long-lived instance, by port.
     pub(crate) lasting: BTreeMap<u16, Instant>,
-    /// Those that were taken back, when and at which node.
+    /// Time and node of each deregistration, by port.
     pub(crate) gone: BTreeMap<u16, (Instant, usize)>,
     next: u16,
-    /// Whether a clock jumped: what a node registered while it was cut off may then be newer than what
-    /// came after it elsewhere.
+    /// Whether a clock has jumped. If so, a registration on a partitioned node may appear newer
+    /// than later changes on other nodes.
     pub(crate) has_jumped: bool,
 }
 
 impl Instances {
-    /// No node is left that knows of them: what was registered or taken back in the last second is in
-    /// no file. Clients register anew, and what was taken back may be seen for a while.
+    /// Resets expectations when no node holds the registry in memory. Changes from the last second
+    /// were not persisted, so clients register again and deregistered instances may reappear for a
+    /// while.
     pub(crate) fn all_forgot(&mut self) {
         self.lasting.values_mut().for_each(|since| *since = Instant::now());
         self.gone.clear();
     }
 
-    /// A node is killed: what it was told in the last second may be in no file, and the others may
-    /// have been out of its reach.
+    /// Drops the recent deregistrations of a killed node. It may not have persisted or replicated
+    /// those from its last second.
     pub(crate) fn forgot(&mut self, index: usize) {
         let is_known = |(since, home): &(Instant, usize)| {
             *home != index || since.elapsed() > Duration::from_secs(2)
@@ -68,7 +70,7 @@ fn instance(port: u16) -> Instance {
     }
 }
 
-/// Does something at a node, as a task of it; `None` when it does not answer or ends.
+/// Runs `work` as a task of the node. Returns `None` if the node is down, times out or is killed.
 async fn at<T: Send + 'static>(
     world: &Arc<World>,
     home: usize,
@@ -85,7 +87,7 @@ fn lasts(world: &World, port: u16) {
     world.instances.lock().lasting.entry(port).or_insert_with(Instant::now);
 }
 
-/// An instance that lives by beats, each at any node.
+/// Keeps an instance registered by sending each heartbeat to a random node.
 pub(crate) async fn beat(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("beats {port}"));
     loop {
@@ -111,7 +113,8 @@ pub(crate) async fn beat(world: Arc<World>, port: u16) {
     }
 }
 
-/// A connection: gives the node and the client's id once instances are registered.
+/// Connects to a node and registers an instance. Returns the node, its incarnation and the client
+/// ID.
 async fn connect(
     world: &Arc<World>,
     name: &'static str,
@@ -122,7 +125,7 @@ async fn connect(
         sleep(random.millis(10..500)).await;
         let home = random.below(world.nodes());
         let Some(running) = world.running(home) else { continue };
-        // Clients are sent elsewhere until a node is ready.
+        // A node rejects clients until it is ready.
         if !running.node.is_ready() {
             continue;
         }
@@ -142,7 +145,7 @@ fn is_open(world: &World, home: usize, incarnation: u64) -> bool {
     world.running(home).is_some_and(|running| running.incarnation == incarnation)
 }
 
-/// A client leaves a node that did not answer, which notices when it goes on.
+/// Closes a connection to an unresponsive node. The node handles the close when it resumes.
 async fn close(world: Arc<World>, (home, incarnation): (usize, u64), client: ClientId) {
     while is_open(&world, home, incarnation) {
         let client = client.clone();
@@ -155,7 +158,7 @@ async fn close(world: Arc<World>, (home, incarnation): (usize, u64), client: Cli
     }
 }
 
-/// An instance whose client is connected, to another node when its own is gone.
+/// Keeps an instance registered through a connection, and reconnects when the node goes down.
 pub(crate) async fn stay(world: Arc<World>, port: u16) {
     let mut random = world.random(&format!("connected {port}"));
     loop {
@@ -167,15 +170,15 @@ pub(crate) async fn stay(world: Arc<World>, port: u16) {
     }
 }
 
-/// Of a crowd, the instances that a node is told of at one time, and those of one service.
+/// Instances per service in the churn workload. They are registered in one call.
 const CROWD: u16 = 500;
 
-/// The services that a crowd is spread over.
+/// Returns the services of the churn workload.
 pub(crate) fn crowded(world: &World) -> Vec<ServiceKey> {
     (0..world.plan.flapping / CROWD).map(|number| service(&format!("crowd{number}"))).collect()
 }
 
-/// Registers all instances of one service of the crowd at a node, or takes them back there.
+/// Registers or deregisters all instances of one churn service on a node.
 async fn turn(world: &Arc<World>, home: usize, service: &ServiceKey, comes: bool) -> bool {
     let service = service.clone();
     let done = at(world, home, move |node| {
@@ -192,7 +195,7 @@ async fn turn(world: &Arc<World>, home: usize, service: &ServiceKey, comes: bool
     done.await.is_some()
 }
 
-/// A crowd comes and goes for as long as there are faults, each time at any node.
+/// Registers and deregisters the churn instances on random nodes until the safety phase is over.
 pub(crate) async fn flap(world: Arc<World>) {
     let mut random = world.random("crowd");
     let services = crowded(&world);
@@ -203,7 +206,7 @@ pub(crate) async fn flap(world: Arc<World>) {
     }
 }
 
-/// The crowd goes for good.
+/// Deregisters all churn instances.
 pub(crate) async fn disperse(world: &Arc<World>) {
     let mut random = world.random("dispersed");
     for service in crowded(world) {
@@ -211,7 +214,7 @@ pub(crate) async fn disperse(world: &Arc<World>) {
     }
 }
 
-/// Instances that come and are taken back, one after the other.
+/// Registers and deregisters short-lived instances, one at a time.
 pub(crate) async fn come_and_go(world: Arc<World>, number: usize) {
     let mut random = world.random(&format!("coming and going {number}"));
     while !world.is_over.load(Ordering::Relaxed) {
@@ -232,12 +235,12 @@ pub(crate) async fn come_and_go(world: Arc<World>, number: usize) {
             if is_open(&world, home, incarnation) && taken_back.await.is_some() {
                 break;
             }
-            // It ended before, or now: the client registers anew and takes that back.
+            // The connection was lost. Register again on a new one, then deregister there.
             drop(world.spawn(close(Arc::clone(&world), (home, incarnation), client)));
             (home, incarnation, client) = connect(&world, "passing", port, &mut random).await;
             has_moved = true;
         }
-        trace!(world, "i{port} is taken back at n{home}");
+        trace!(world, "i{port} is deregistered at n{home}");
         let mut instances = world.instances.lock();
         if !(has_moved && instances.has_jumped) {
             instances.gone.insert(port, (Instant::now(), home));

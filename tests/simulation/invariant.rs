@@ -1,4 +1,4 @@
-//! What must hold whatever happens: one file for each promise (docs/guarantees.md).
+//! Invariant checkers, one file for each guarantee in docs/guarantees.md.
 
 pub(crate) mod acknowledged;
 pub(crate) mod converged;

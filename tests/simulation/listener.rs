@@ -1,4 +1,4 @@
-//! Listeners: long polls that are asked again for ever, at another node when theirs is gone.
+//! Simulated listeners. Each repeats a long poll and fails over when its node goes down.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -16,14 +16,14 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
-/// How long a poll is held at most: longer than the end of a run waits, so that a listener that
-/// was forgotten is not saved by its next poll.
+/// Long-poll timeout. It exceeds the wait at the end of a run, so that a new poll cannot hide a
+/// missed notification.
 const HOLD: Duration = Duration::from_secs(30);
 
-/// What a listener believes: the keys it follows and the md5 of each.
+/// The keys that a listener watches, each with its client MD5.
 pub(crate) type Claims = Vec<(usize, Option<Md5>)>;
 
-/// Listens until the world ends.
+/// Listens until the simulation ends.
 pub(crate) async fn listen(world: Arc<World>, number: usize) {
     let mut random = world.random(&format!("listener {number}"));
     let mut claims: Claims = (0..world.keys.len()).map(|key| (key, None)).collect();
@@ -32,7 +32,7 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
     }
     let mut home = random.below(world.nodes());
     loop {
-        // The way to the node and back.
+        // Network round trip.
         sleep(random.millis(1..20)).await;
         let moves = random.per_mille(20) && !world.is_over.load(Ordering::Relaxed);
         if moves || !world.is_up(home) {
@@ -49,21 +49,21 @@ pub(crate) async fn listen(world: Arc<World>, number: usize) {
         match polled.await {
             Ok(Some(news)) => {
                 for (key, md5) in news {
-                    trace!(world, "l{number} hears of key{key} at n{home}");
+                    trace!(world, "l{number} is notified of key{key} at n{home}");
                     claims.iter_mut().filter(|claim| claim.0 == key).for_each(|it| it.1 = md5);
                 }
                 world.held.lock().claims.insert(number, (home, claims.clone()));
             }
-            // It stops.
+            // The node is shutting down.
             Ok(None) => home = random.below(world.nodes()),
-            // It was killed.
+            // The node was killed.
             Err(_) => home = random.below(world.nodes()),
         }
     }
 }
 
 fn hold(world: &World, random: &mut Random) -> Duration {
-    // Short ones too, for their ends meet changes; but none near the end of the run.
+    // Use some short timeouts so that they race with changes, except near the end of the run.
     if random.per_mille(300) && !world.is_over.load(Ordering::Relaxed) {
         random.millis(1..2000)
     } else {
@@ -71,7 +71,7 @@ fn hold(world: &World, random: &mut Random) -> Duration {
     }
 }
 
-/// Takes a poll off the list of those held when it ends, however it ends.
+/// Guard that removes a long poll from the held set when dropped.
 struct Holding(Weak<World>, usize);
 
 impl Drop for Holding {
@@ -82,7 +82,7 @@ impl Drop for Holding {
     }
 }
 
-/// One long poll at a node: what it tells, `None` when the node stops.
+/// Runs one long poll on a node. Returns the changed keys, or `None` if the node shuts down.
 async fn poll(
     world: Weak<World>,
     number: usize,
@@ -121,12 +121,12 @@ async fn poll(
         });
         return Some(news.collect());
     }
-    // Threads of a server are interrupted anywhere.
+    // A server thread can be preempted at any point.
     sleep(interrupted).await;
     let end = poll.wait(deadline).await;
     drop(holding);
     match end {
-        // The client then reads what it was told of.
+        // The client then reads the changed config.
         PollEnd::Changed { tag, .. } => {
             let key = usize::from(tag);
             Some(vec![(key, store.md5(&keys[key]))])

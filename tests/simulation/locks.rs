@@ -1,5 +1,5 @@
-//! Locks that clients take for a while and let run out. By the true time nobody gets one before the
-//! time of who had it is over, and in the end all are free, however the nodes' clocks jump.
+//! Lock workload and checker. Clients acquire locks and let them expire. Despite clock jumps, no
+//! lock is granted again before its TTL has passed in real time, and all locks are free at the end.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,46 +16,47 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::trace::trace;
 use crate::world::World;
 
-/// Few, so that clients meet.
+/// Only a few names, to cause contention.
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// Milliseconds that a lock is taken for.
+/// Range of lock TTLs, in milliseconds.
 const LIFETIME: std::ops::Range<u64> = 300..5000;
 const LIMIT: Duration = Duration::from_secs(3);
-/// A client waits so much longer than the deadline it gave: the node may be paused.
+/// Extra time that a client waits after its request deadline, because the node may be paused.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Times in the state are whole milliseconds.
+/// Allowance for rounding: the state stores whole milliseconds.
 pub(crate) const ROUNDING: Duration = Duration::from_millis(2);
 
-/// A lock that a client was told to have.
+/// A lock that was granted to a client.
 #[derive(Debug, Clone, Copy)]
 struct Held {
     name: &'static str,
     token: Revision,
-    /// When the client was told.
+    /// Time at which the client received the grant.
     told: Instant,
-    /// It had it for so long at least.
+    /// Earliest time at which the lock may expire.
     until: Instant,
 }
 
-/// All that were taken.
+/// All lock grants of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Locks(Mutex<Vec<Held>>);
 
 impl Locks {
-    /// Notes a lock. What is wrong if somebody else had it at that time.
+    /// Records a grant. Returns a violation if it overlaps another grant of the same lock.
     fn note(&self, new: Held) -> Option<String> {
         let mut all = self.0.lock();
         let is_early = |old: &&Held| {
             let (first, next) = if old.token < new.token { (*old, &new) } else { (&new, *old) };
             old.name == new.name && next.told + ROUNDING < first.until
         };
-        let wrong = all.iter().find(is_early).map(|old| format!("two had a lock: {old:?} {new:?}"));
+        let wrong =
+            all.iter().find(is_early).map(|old| format!("lock had two owners: {old:?} {new:?}"));
         all.push(new);
         wrong
     }
 }
 
-/// Takes a lock at a node if nobody has it; `None` when the outcome is not known.
+/// Tries to acquire a lock on a node. Returns `None` if the outcome is unknown.
 pub(crate) async fn acquire(
     world: &Arc<World>,
     home: usize,
@@ -80,7 +81,7 @@ pub(crate) async fn acquire(
     taken.ok()?.ok()?
 }
 
-/// Takes locks until the safety phase is over.
+/// Acquires locks until the safety phase is over.
 pub(crate) async fn take(world: Arc<World>, locks: Arc<Locks>, client: usize) {
     let mut random = world.random(&format!("locks {client}"));
     while !world.is_over.load(Ordering::Relaxed) {
@@ -99,14 +100,14 @@ pub(crate) async fn take(world: Arc<World>, locks: Arc<Locks>, client: usize) {
     }
 }
 
-/// After all faults: whoever had a lock has let it run out.
+/// Checks that every lock expires after the faults stop.
 pub(crate) async fn run_out(world: &Arc<World>) {
     sleep(Duration::from_millis(LIFETIME.end) + ROUNDING).await;
     for (number, name) in NAMES.iter().enumerate() {
         let taken = acquire(world, number % world.nodes(), name, Duration::from_secs(1)).await;
         let outcome = taken.map(|reply| reply.outcome);
         if outcome != Some(Outcome::Done) {
-            world.broken(format!("lock {name} is not free in the end: {outcome:?}"));
+            world.broken(format!("lock {name} did not expire: {outcome:?}"));
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The nodes of a cluster in one process and one thread, under a simulated network, disk and
-//! clock, where one seed decides everything (README.md beside this file).
+//! Deterministic simulation of a cluster on one thread, with a simulated network, disk and clock.
+//! One seed determines a whole run. See README.md in this directory.
 //!
-//! `QUORATE_SIM_SEEDS=1..1001` runs other seeds than the fixed ones, `QUORATE_SIM_SEED=7` runs one
-//! and prints the end of its trace; `QUORATE_SIM_TRACE=file` keeps all of it.
+//! `QUORATE_SIM_SEEDS=1..1001` overrides the default seeds. `QUORATE_SIM_SEED=7` runs one seed and
+//! prints the end of its trace. `QUORATE_SIM_TRACE=file` saves the full trace.
 
 #![cfg(test)]
 
@@ -31,11 +31,11 @@ use std::time::{Duration, Instant};
 
 use run::Report;
 
-/// Seeds that every run of the tests goes through.
+/// Seeds that run by default.
 const FIXED: std::ops::Range<u64> = 1..25;
-/// Seeds that the gate goes through beside those.
+/// Additional seeds that run with `--ignored`, as in CI.
 const LONG: std::ops::Range<u64> = 25..201;
-/// Failures after which no more seeds are run.
+/// Number of failures after which no more seeds are started.
 const FAILURES_KEPT: usize = 3;
 
 #[test]
@@ -56,12 +56,12 @@ fn promises_hold_under_every_seed() {
 }
 
 #[test]
-#[ignore = "long: the other seeds"]
+#[ignore = "long: runs the additional seeds"]
 fn promises_hold_under_many_seeds() {
     check(LONG, false);
 }
 
-/// Runs these seeds and tells of those that failed; of the only one, whatever it did.
+/// Runs the seeds and prints the failures. With `is_one`, also prints the trace of a passing run.
 fn check(seeds: std::ops::Range<u64>, is_one: bool) {
     run::note_panics();
     let begin = Instant::now();
@@ -82,7 +82,7 @@ fn check(seeds: std::ops::Range<u64>, is_one: bool) {
     let failed: Vec<_> = reports.iter().filter(|report| report.failure.is_some()).collect();
     for report in &failed {
         println!(
-            "seed {} failed, trace {:016x}:\n{}\n{}\nagain: QUORATE_SIM_SEED={} cargo test -p \
+            "seed {} failed, trace {:016x}:\n{}\n{}\nto reproduce: QUORATE_SIM_SEED={} cargo test -p \
              quorate-server --test simulation promises",
             report.seed,
             report.hash.0,
@@ -97,13 +97,13 @@ fn check(seeds: std::ops::Range<u64>, is_one: bool) {
         }
     }
     let numbers: Vec<_> = failed.iter().map(|report| report.seed).collect();
-    assert!(failed.is_empty(), "broken promises under seeds {numbers:?}");
-    // A simulation in which nothing happens proves nothing.
+    assert!(failed.is_empty(), "invariants violated with seeds {numbers:?}");
+    // Guard against runs that pass because almost nothing was written.
     let busy = reports.iter().filter(|report| report.acknowledged >= 20).count();
-    assert!(busy * 10 >= reports.len() * 9, "only {busy} runs were busy");
+    assert!(busy * 10 >= reports.len() * 9, "only {busy} runs had enough acknowledged writes");
 }
 
-/// On as many threads as there are processors; each world has one for itself.
+/// Runs the seeds in parallel, with one thread per CPU and each run on a single thread.
 fn run_all(seeds: std::ops::Range<u64>) -> Vec<Report> {
     let next = AtomicU64::new(seeds.start);
     let reports: Mutex<Vec<Report>> = Mutex::default();
@@ -146,8 +146,8 @@ fn ten_thousand_instances_come_and_go() {
 fn a_seed_replays_to_the_same_trace() {
     for seed in [3, 7, 11, 19] {
         let (one, other) = (run::run(seed), run::run(seed));
-        assert!(one.hash.1 > 500, "seed {seed} leaves a trace of {} lines", one.hash.1);
-        assert_eq!(one.hash, other.hash, "seed {seed} took two ways");
+        assert!(one.hash.1 > 500, "seed {seed} produced only {} trace lines", one.hash.1);
+        assert_eq!(one.hash, other.hash, "seed {seed} is not deterministic");
     }
     assert_ne!(run::run(3).hash, run::run(4).hash);
 }

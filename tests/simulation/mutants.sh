@@ -1,13 +1,14 @@
 #!/bin/sh
-# Shows that the simulation has teeth: makes a copy of Quorate that can be broken in the ways of mutants.patch, and
-# runs seeds with each, with those that were chosen for a fault, until some catch it. Prints a row for each: the
-# way, the first seed, the broken promise.
-# Usage: tests/simulation/mutants.sh [NAME...]; QUORATE_SIM_SEEDS=FROM..TO as for the tests.
+# Mutation test for the simulation. Builds a copy of Quorate with the bugs in mutants.patch, enables
+# one at a time, and runs the random and dedicated seeds. Prints one row per mutant: its name, the
+# first failing seed and the violation.
+# Usage: tests/simulation/mutants.sh [NAME...]
+# QUORATE_SIM_SEEDS=FROM..TO selects the random seeds.
 set -eu
 root=$(cd "$(dirname "$0")/../.." && pwd)
 patch=$root/tests/simulation/mutants.patch
 export QUORATE_SIM_SEEDS="${QUORATE_SIM_SEEDS:-1..101}"
-# A directory of its own: cargo takes the copy's crates for those of the repository.
+# Use a separate target directory: cargo would confuse the copy's crates with the repository's.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$root/target}/mutants"
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
@@ -27,7 +28,7 @@ for name in "$@"; do
         echo "| $name | ESCAPED under $QUORATE_SIM_SEEDS |"
         escaped=1
     else
-        # Tests that run side by side begin a line for each other.
+        # Parallel tests interleave their output, so the match may start in the middle of a line.
         caught=$(grep -oE 'seed [0-9]+: .*' run.txt | sed 's/^seed //' | sort -n | head -n 1)
         echo "| $name | ${caught%%:*} |${caught#*:} |" | sed "s|/tmp/[^ ]*/||g" | cut -c 1-220
     fi

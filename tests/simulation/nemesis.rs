@@ -1,4 +1,4 @@
-//! Faults, as the plan draws them: each is put in, lasts for a while and is taken out again.
+//! Fault injection. Injects the faults of the plan and heals each after a random duration.
 
 mod disks;
 mod leaders;
@@ -26,12 +26,12 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::{World, chain};
 
-/// Faults at one time, where there are several kinds of them.
+/// Maximum number of concurrent faults when the plan has several kinds.
 const AT_ONCE: usize = 3;
-/// Longest that a planned stop may take.
+/// Time limit for a graceful shutdown.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 
-/// Puts faults in until the safety phase is over, then waits for the last of them.
+/// Injects faults until the safety phase is over, then waits for the active ones to end.
 pub(crate) async fn run(world: Arc<World>) {
     let mut random = world.random("nemesis");
     let mut active: Vec<tokio::task::JoinHandle<()>> = Vec::new();
@@ -50,12 +50,12 @@ pub(crate) async fn run(world: Arc<World>) {
     }
     for fault in active {
         if let Err(error) = fault.await {
-            world.broken(format!("a fault could not be taken out: {error}"));
+            world.broken(format!("fault task failed: {error}"));
         }
     }
 }
 
-/// Takes out everything and starts every node.
+/// Clears all faults and starts every node.
 pub(crate) async fn heal(world: &Arc<World>) {
     trace!(world, "all faults stop");
     for index in 0..world.nodes() {
@@ -153,7 +153,8 @@ async fn partition(world: &Arc<World>, random: &mut Random, lasts: Duration) {
     block(world, |one, other| sides[one] != sides[other], lasts).await;
 }
 
-/// Blocks directions for a while. Faults that overlap end together with the last.
+/// Blocks the selected links for `lasts`. Blocks are counted, so a link reopens when its last fault
+/// ends.
 async fn block(world: &Arc<World>, cut: impl Fn(usize, usize) -> bool, lasts: Duration) {
     set_blocks(world, &cut, 1);
     sleep(lasts).await;
@@ -171,7 +172,7 @@ fn set_blocks(world: &Arc<World>, cut: impl Fn(usize, usize) -> bool, by: i32) {
     );
 }
 
-/// Makes all links worse for a while.
+/// Degrades all links for `lasts`.
 async fn links(world: &Arc<World>, lasts: Duration, worsen: impl Fn(&mut Link)) {
     world.network.change(|index| world.station(index).is_paused(), |_, _, link| worsen(link));
     sleep(lasts).await;
@@ -195,11 +196,11 @@ async fn crash(world: &Arc<World>, index: usize, random: &mut Random) {
     world.restart(index).await;
 }
 
-/// Longest that a file is waited for which is given its name.
+/// Time limit for an unsynced rename to occur.
 const NAMED_WITHIN: Duration = Duration::from_secs(4);
 
-/// What a killed process left is read by the next one as if it were durable, but is not before that one
-/// has made it so.
+/// Kills a node during an unsynced rename, restarts it, then cuts its power. The restarted process
+/// sees the new name and must sync it before relying on it.
 async fn half_named(world: &Arc<World>, index: usize, random: &mut Random) {
     let naming = async {
         while !world.station(index).disk.lock().is_naming() {
@@ -220,22 +221,23 @@ async fn half_named(world: &Arc<World>, index: usize, random: &mut Random) {
     }
 }
 
-/// The nodes that lead, each with what it says of itself. Who leads no more may not know yet.
+/// Returns each node that considers itself leader, with its status. This can include a deposed
+/// leader.
 fn leaders(world: &World) -> impl Iterator<Item = (usize, Status)> {
     let status = |index| world.running(index).map(|running| running.node.status());
     let all = (0..world.nodes()).filter_map(move |index| Some((index, status(index)?)));
     all.filter(|(_, status)| status.role == Role::Leader)
 }
 
-/// One of them.
+/// Returns the first node that considers itself leader.
 fn leader(world: &World) -> Option<(usize, Status)> {
     leaders(world).next()
 }
 
-/// Longest that a vote is waited for.
+/// Time limit for a vote to be cast.
 const VOTED_WITHIN: Duration = Duration::from_secs(4);
 
-/// The leader is killed. Whoever votes first has its vote on its disk when it says so.
+/// Kills the leader, then cuts the power of the first node that votes. The vote must be durable.
 async fn voter_crash(world: &Arc<World>, random: &mut Random) {
     let Some((leader, status)) = leader(world) else { return };
     let (tell, voted) = oneshot::channel();
@@ -252,7 +254,7 @@ async fn voter_crash(world: &Arc<World>, random: &mut Random) {
     world.restart(leader).await;
 }
 
-/// All nodes, or all but one, lose their power within a moment and come back one by one.
+/// Cuts the power of all nodes, or all but one, almost simultaneously, then restarts them in turn.
 async fn power_loss(world: &Arc<World>, random: &mut Random) {
     let spared = random.per_mille(300).then(|| random.below(world.nodes()));
     let victims: Vec<usize> = (0..world.nodes()).filter(|index| Some(*index) != spared).collect();
@@ -292,8 +294,8 @@ async fn stop(world: &Arc<World>, index: usize, random: &mut Random) {
     world.restart(index).await;
 }
 
-/// Turns a bit of a log whose node is down. It was durable, so the node must refuse to start; then
-/// the bit is put back, as if from a copy.
+/// Kills a node and flips a durable bit in its log. The node must refuse to start. Then restores
+/// the bit, as if from a backup.
 async fn bit_flip(world: &Arc<World>, index: usize, random: &mut Random) {
     let provable = world.station(index).disk.lock().provable(random);
     let Some((file, at)) = provable.filter(|_| world.is_up(index)) else { return };
@@ -304,18 +306,21 @@ async fn bit_flip(world: &Arc<World>, index: usize, random: &mut Random) {
         return;
     }
     let bit = u32::try_from(random.below(8)).unwrap_or_default();
-    flip(&file, at, bit).expect("turn a bit");
-    trace!(world, "n{index} has a turned bit at {at}");
+    flip(&file, at, bit).expect("flip a bit");
+    trace!(world, "n{index} has a flipped bit at offset {at}");
     match world.start(index).await {
         Err(Some(StartError::Log(LogError::Corrupt { .. }))) => {}
-        Err(Some(error)) => world.broken(format!("n{index} on a damaged log: {}", chain(&error))),
+        Err(Some(error)) => world.broken(format!(
+            "n{index} reported the wrong error for a corrupt log: {}",
+            chain(&error)
+        )),
         Err(None) => {}
         Ok(()) => {
-            world.broken(format!("n{index} starts on a damaged log (byte {at})"));
+            world.broken(format!("n{index} started with a corrupt log (byte {at})"));
             world.crash(index, Loss::Nothing).await;
         }
     }
-    flip(&file, at, bit).expect("turn the bit back");
+    flip(&file, at, bit).expect("restore the bit");
     sleep(random.millis(20..2000)).await;
     world.restart(index).await;
 }

@@ -1,9 +1,9 @@
-//! The network between the nodes: every call passes here as the HTTP request that the peers'
-//! client made, and is answered by the peers' service of the other node.
+//! Simulated peer network. Delivers each HTTP request from a node's peer client to the peer service
+//! of the target node.
 //!
-//! A call is what it is over TCP: in order and whole, or broken off. Packets that are lost come
-//! later, a link that stays dead for as long as the keep-alive waits breaks its calls, and a call
-//! that is asked once may be answered twice only where it is one message (see `DOUBLED`).
+//! Calls behave as over TCP: data arrives complete and in order, or the call is aborted. Packet
+//! loss causes delay, and a link that stays down for the keep-alive timeout aborts its calls. Only
+//! unary calls (see `DOUBLED`) and forwarded proposals can be duplicated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,25 +23,25 @@ use crate::stream::{Collected, Incoming, Part};
 use crate::trace::{digest, trace};
 use crate::world::World;
 
-/// A dead connection is noticed after so long: the transport's keep-alive.
+/// The transport's keep-alive timeout, after which a dead connection is detected.
 const KEEP_ALIVE: Duration = Duration::from_secs(4);
-/// Longest that connecting takes.
+/// Connect timeout.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
-/// Parts on their way at most, on each side of the wire.
+/// Maximum number of frames in flight at each end of a call.
 const IN_FLIGHT: usize = 8;
-/// Calls of one message, which a simulated network may deliver twice.
+/// Unary calls that the network may deliver twice.
 const DOUBLED: [&str; 4] = ["Vote", "Hello", "ReadIndex", "PutSnapshot"];
 
 /// One direction between two nodes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Link {
-    /// Faults that block it.
+    /// Number of active faults that block this link.
     pub(crate) blocks: i32,
-    /// Milliseconds that a part takes, at least and at most.
+    /// Minimum and maximum latency of a frame, in milliseconds.
     pub(crate) millis: (u64, u64),
-    /// Parts of a thousand that are lost at first.
+    /// Frames per thousand that are lost and retransmitted.
     pub(crate) lost: u64,
-    /// Calls or parts of a thousand that come twice.
+    /// Calls or frames per thousand that are duplicated.
     pub(crate) doubled: u64,
 }
 
@@ -54,9 +54,9 @@ impl Default for Link {
 #[derive(Debug)]
 struct Inner {
     links: Vec<Link>,
-    /// Since when a pair of nodes cannot hear each other, by lower and higher index.
+    /// Time since which each pair of nodes has been disconnected, indexed by `pair`.
     mute_since: Vec<Option<Instant>>,
-    /// Raised when all connections of a pair are reset.
+    /// Per-pair counter, incremented when the pair's connections are reset.
     epochs: Vec<u64>,
     random: Random,
     calls: u64,
@@ -85,7 +85,7 @@ impl Network {
         one.min(other) * self.nodes + one.max(other)
     }
 
-    /// Changes links; `is_paused` says which nodes answer nothing.
+    /// Applies `change` to every link. `is_paused` identifies the unresponsive nodes.
     pub(crate) fn change(
         &self,
         is_paused: impl Fn(usize) -> bool,
@@ -112,7 +112,7 @@ impl Network {
         self.changed.notify_waiters();
     }
 
-    /// Breaks all connections of a pair.
+    /// Resets all connections between two nodes.
     pub(crate) fn reset(&self, one: usize, other: usize) {
         let pair = self.pair(one, other);
         self.inner.lock().epochs[pair] += 1;
@@ -133,13 +133,13 @@ impl Network {
         self.inner.lock().epochs[self.pair(from, to)]
     }
 
-    /// How long one part takes.
+    /// Returns a random latency for one frame.
     fn delay(&self, from: usize, to: usize) -> Duration {
         let link = self.link(from, to);
         let random = &mut self.inner.lock().random;
         let mut delay = random.millis(link.millis.0..link.millis.1);
         while random.per_mille(link.lost) {
-            // Sent again after a while, like TCP does.
+            // TCP retransmission delay.
             delay += random.millis(200..500);
         }
         delay
@@ -154,7 +154,7 @@ impl Network {
         self.inner.lock().random.millis(range)
     }
 
-    /// Waits until `look` finds something; it is asked again at each change.
+    /// Waits until `look` succeeds. Retries after each network change, or at the time in its error.
     async fn when<T>(&self, mut look: impl FnMut(&Inner) -> Result<T, Option<Instant>>) -> T {
         loop {
             let changed = self.changed.notified();
@@ -171,7 +171,7 @@ impl Network {
         }
     }
 
-    /// Resolves when a connection of this epoch is noticed to be dead.
+    /// Resolves when a connection of this epoch is reset or its keep-alive times out.
     async fn dead(&self, one: usize, other: usize, epoch: u64) {
         let pair = self.pair(one, other);
         self.when(|inner| {
@@ -186,7 +186,7 @@ impl Network {
         .await;
     }
 
-    /// Waits until the direction is open.
+    /// Waits until the link is not blocked.
     async fn open(&self, from: usize, to: usize) {
         let link = from * self.nodes + to;
         self.when(|inner| if inner.links[link].blocks > 0 { Err(None) } else { Ok(()) }).await;
@@ -202,7 +202,7 @@ fn unavailable(why: &'static str) -> StdError {
     Box::new(Status::unavailable(why))
 }
 
-/// The deadline that the caller put on the call.
+/// Returns the timeout in the request's `grpc-timeout` header.
 fn time_limit(request: &http::Request<Body>) -> Option<Duration> {
     let text = request.headers().get("grpc-timeout")?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len() - 1)?;
@@ -243,12 +243,12 @@ pub(crate) async fn call(
     ended
 }
 
-/// A part and when it arrives.
+/// A frame and its arrival time.
 type Sent = (Instant, Part);
-/// The head of an answer, and its body as it is sent.
+/// Response headers and a stream of body frames.
 type Answer = http::Response<mpsc::Receiver<Sent>>;
 
-/// One call on its way.
+/// One call in flight.
 #[derive(Clone)]
 struct Wire {
     world: Arc<World>,
@@ -309,7 +309,7 @@ impl Wire {
         Ok(http::Response::from_parts(parts, incoming))
     }
 
-    /// Lets the other node answer, as a task of its own, which sends the body of its answer too.
+    /// Handles the request in a task of the target node. That task also sends the response body.
     fn ask(&self, request: http::Request<Body>) -> Result<oneshot::Receiver<Answer>, StdError> {
         let Some(mut calls) = self.world.calls(self.to) else {
             return Err(unavailable("connection refused"));
@@ -322,7 +322,7 @@ impl Wire {
                 wire.world.has_voted(wire.to);
             }
             let (out, sent) = mpsc::channel(IN_FLIGHT);
-            // The caller may have gone.
+            // The caller may have canceled the call.
             if answer.send(http::Response::from_parts(parts, sent)).is_ok() {
                 let (from, to) = (wire.to, wire.from);
                 pump(wire, from, to, body, out).await;
@@ -332,11 +332,11 @@ impl Wire {
         Ok(answered)
     }
 
-    /// The same message once more, some time later; nobody waits for the answer.
+    /// Delivers a duplicate of the request after a delay and discards the response.
     fn again(&self, request: http::Request<Body>) {
         let wire = self.clone();
         let later = wire.world.network.random_millis(1..1500);
-        trace!(wire.world, "call {} comes twice", wire.number);
+        trace!(wire.world, "call {} is duplicated", wire.number);
         self.world.spawn(async move {
             sleep(later).await;
             wire.world.network.open(wire.from, wire.to).await;
@@ -368,7 +368,7 @@ impl Wire {
                 biased;
                 () = network.dead(from, to, epoch) => {}
                 () = stopped.cancelled() => if is_request {
-                    // The caller has gone, but what it sent is on its way.
+                    // The caller canceled, but frames that it already sent are still delivered.
                     sent.close();
                     tokio::select! {
                         biased;
@@ -378,14 +378,14 @@ impl Wire {
                 },
                 () = courier.run(&mut sent, &arrive) => {}
             }
-            // Broken off, unless it had ended: who still reads is told, if there is room.
+            // Report a reset if the channel has capacity. A reader that saw the end ignores it.
             drop(arrive.try_send(Err(Status::unavailable("connection reset"))));
         });
         Incoming::new(arrived)
     }
 }
 
-/// Sends a body, as a task of the node that it belongs to.
+/// Sends a body. Runs as a task of the sending node.
 async fn pump(wire: Wire, from: usize, to: usize, body: Body, out: mpsc::Sender<Sent>) {
     let mut parts = Part::read(body);
     while let Some(part) = parts.next().await {
@@ -396,7 +396,7 @@ async fn pump(wire: Wire, from: usize, to: usize, body: Body, out: mpsc::Sender<
     }
 }
 
-/// Takes what was sent to its place, in order, each part in its time.
+/// Delivers frames in order, each at its arrival time.
 struct Courier {
     wire: Wire,
     from: usize,
@@ -431,7 +431,7 @@ impl Courier {
             );
             let twice = wire.method == "Forward" && network.doubles(from, to);
             if twice && let Some(data) = part.data() {
-                trace!(wire.world, "call {} comes twice", wire.number);
+                trace!(wire.world, "call {} is duplicated", wire.number);
                 if arrive.send(Ok(Part::of(data.clone()))).await.is_err() {
                     return;
                 }
@@ -441,12 +441,12 @@ impl Courier {
                 return;
             }
         }
-        // The sender died or gave up in the middle of it.
+        // The sender crashed or canceled in the middle of the body.
         network.open(from, to).await;
     }
 }
 
-/// Keeps the call alive as long as its answer is read.
+/// Keeps the call alive until its response body is dropped.
 fn hold(incoming: Incoming, guard: DropGuard) -> Body {
     Body::new(incoming.holding(guard))
 }

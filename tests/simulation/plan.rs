@@ -1,59 +1,58 @@
-//! What a seed decides before anything runs: how many nodes and clients, for how long, and which
-//! faults how often.
+//! Parameters of a run, derived from the seed: numbers of nodes and clients, duration, and the
+//! kinds and frequency of faults.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::random::Random;
 
-/// A fault that lasts for a while or happens at once.
+/// A kind of injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The nodes fall into two halves that do not hear each other.
+    /// The nodes are split into two groups that cannot communicate.
     Partition,
-    /// One node is heard by nobody, or hears nobody.
+    /// One node's inbound or outbound traffic is blocked.
     OneWay,
     /// Links become slow.
     Slow,
     /// Links lose packets.
     Lossy,
-    /// Calls of one message and forwarded proposals come twice.
+    /// Unary calls and forwarded proposals are duplicated.
     Doubled,
-    /// All connections between two nodes break.
+    /// All connections between two nodes are reset.
     Reset,
     /// A node is killed and started again.
     Crash,
     /// Several or all nodes are killed at once.
     PowerLoss,
-    /// A node is killed when a file has a name that is not durable yet; soon after it was started again its
-    /// power goes.
+    /// A node is killed during an unsynced rename, and loses power soon after it restarts.
     HalfNamed,
-    /// The leader is killed, and who votes for another one loses its power when it has said so.
+    /// The leader is killed, and the first node to vote loses power right after responding.
     VoterCrash,
-    /// A node is stopped as an operator does it, and started again.
+    /// A node is shut down gracefully and restarted.
     Stop,
-    /// A node's process is stopped and continued.
+    /// A node's process is paused and resumed.
     Pause,
     /// A node's wall clock jumps.
     ClockJump,
-    /// A node's disk takes no writes.
+    /// All writes to a node's disk fail.
     DiskFull,
-    /// A node's disk takes no new files.
+    /// Preallocating files on a node's disk fails.
     DiskNearlyFull,
-    /// A node's sync returns EIO, which ends the node.
+    /// A node's sync returns EIO, which stops the node.
     SyncFails,
-    /// A node's syncs take long.
+    /// A node's syncs are slow.
     SlowDisk,
-    /// A bit of a node's log turns while it is down: it must refuse to start.
+    /// A bit in a stopped node's log is flipped. The node must refuse to start.
     BitFlip,
-    /// The leader's disk takes no writes: it must hand over.
+    /// The leader's disk is full. It must transfer leadership.
     FullLeader,
-    /// A leader that nobody hears goes on writing. The others contradict it by a snapshot, and its power goes
-    /// when it has taken that over.
+    /// An isolated leader keeps appending, then installs a conflicting snapshot from the new leader
+    /// and loses power.
     Overruled,
-    /// A disk is lost, and the empty node at its address becomes a member in place of the one before.
+    /// A disk is lost, and the new node at that address replaces the old member.
     LostDisk,
-    /// An operator has another node lead.
+    /// An operator transfers leadership.
     Transfer,
     /// One node is paused while the others restart after an outage, and then resumes.
     PausedOutage,
@@ -61,7 +60,7 @@ pub(crate) enum Fault {
     PartialPartition,
 }
 
-/// Those that come together, as a seed draws them.
+/// Faults that random seeds choose from.
 const ALL: [Fault; 18] = [
     Fault::Partition,
     Fault::OneWay,
@@ -83,9 +82,9 @@ const ALL: [Fault; 18] = [
     Fault::BitFlip,
 ];
 
-/// Seeds from here on have a crowd of instances.
+/// First seed that adds the instance churn workload.
 pub(crate) const CROWDED: u64 = 1 << 32;
-/// Seeds from here on have these faults and no others.
+/// Dedicated seed ranges: the first seed of each, and the only faults that it uses.
 const CHOSEN: [(u64, &[Fault]); 6] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
@@ -98,10 +97,10 @@ const CHOSEN: [(u64, &[Fault]); 6] = [
     (6 << 33, &[Fault::PartialPartition]),
 ];
 
-/// Seeds that were chosen for this fault.
+/// Returns the dedicated seeds for a fault.
 pub(crate) fn seeds_of(fault: Fault) -> Range<u64> {
     let chosen = CHOSEN.iter().find(|(_, faults)| faults.first() == Some(&fault));
-    let (first, _) = chosen.expect("a fault with seeds of its own");
+    let (first, _) = chosen.expect("a fault with dedicated seeds");
     first + 1..first + 4
 }
 
@@ -112,22 +111,22 @@ pub(crate) struct Plan {
     pub(crate) writers: usize,
     pub(crate) readers: usize,
     pub(crate) listeners: usize,
-    /// Instances that are registered and taken back again and again.
+    /// Number of instances in the churn workload.
     pub(crate) flapping: u16,
-    /// How long clients write and faults happen.
+    /// Length of the safety phase, during which clients run and faults are injected.
     pub(crate) safety: Duration,
-    /// Faults that may happen, some of them more than once in the list.
+    /// Faults to choose from. A repeated entry is more likely.
     pub(crate) faults: Vec<Fault>,
-    /// Milliseconds between two faults, at least and at most.
+    /// Minimum and maximum interval between faults, in milliseconds.
     pub(crate) fault_pause: (u64, u64),
-    /// Milliseconds between two operations of a client, at least and at most.
+    /// Minimum and maximum interval between a client's operations, in milliseconds.
     pub(crate) think: (u64, u64),
 }
 
 impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
         let random = &mut Random::new(seed, "plan");
-        // A few kinds in each run, so that they meet each other in all combinations.
+        // Pick only a few kinds per run, so that different seeds cover different combinations.
         let kinds = random.within(2..7);
         let mut faults: Vec<Fault> = (0..kinds).map(|_| *random.pick(&ALL)).collect();
         faults.push(*random.pick(&[Fault::Crash, Fault::Partition, Fault::PowerLoss]));

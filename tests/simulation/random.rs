@@ -1,15 +1,15 @@
-//! Random numbers that a seed decides: one stream for each part of the world, so that a change in
-//! one part leaves the others' draws alone.
+//! Seeded random numbers. Each component has its own stream, so that changing one component does
+//! not affect the numbers that the others draw.
 
 use std::ops::Range;
 use std::time::Duration;
 
-/// One stream.
+/// One stream of random numbers.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// The stream of one part of the world under one seed.
+    /// Creates the stream for the named component.
     pub(crate) fn new(seed: u64, part: &str) -> Self {
         let mut state = seed ^ 0x9e37_79b9_7f4a_7c15;
         for byte in part.bytes() {
@@ -23,17 +23,17 @@ impl Random {
         mix(self.0)
     }
 
-    /// A number of a range that is not empty.
+    /// Returns a number in `range`, which must not be empty.
     pub(crate) fn within(&mut self, range: Range<u64>) -> u64 {
         range.start + self.next() % (range.end - range.start)
     }
 
-    /// A count of a range that is not empty.
+    /// Returns a `usize` in `range`, which must not be empty.
     pub(crate) fn count(&mut self, range: Range<u64>) -> usize {
         usize::try_from(self.within(range)).expect("a small number")
     }
 
-    /// An index below a length that is not 0.
+    /// Returns an index below `len`, which must not be 0.
     pub(crate) fn below(&mut self, len: usize) -> usize {
         usize::try_from(self.next() % len as u64).expect("below a length")
     }
@@ -42,7 +42,7 @@ impl Random {
         &of[self.below(of.len())]
     }
 
-    /// True so many times of a thousand.
+    /// Returns true with probability `times` / 1000.
     pub(crate) fn per_mille(&mut self, times: u64) -> bool {
         self.next() % 1000 < times
     }

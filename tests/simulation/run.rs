@@ -1,4 +1,5 @@
-//! One run: found the cluster, let clients and faults go at it, stop the faults, check.
+//! One simulation run: bootstraps the cluster, runs clients and faults, heals, and checks the
+//! invariants.
 
 use std::cell::RefCell;
 use std::panic::AssertUnwindSafe;
@@ -15,19 +16,19 @@ use crate::trace::trace;
 use crate::world::World;
 use crate::{client, instances, listener, nemesis};
 
-/// How often all nodes are looked at.
+/// Interval between invariant checks during a run.
 const LOOK_EVERY: Duration = Duration::from_millis(40);
-/// How long clients may take to end their last operation.
+/// Time limit for clients to finish their last operation.
 const CLIENT_LIMIT: Duration = Duration::from_secs(20);
-/// How long an announcement of the last change may take.
+/// Time allowed for listeners to be notified of the last change.
 const LAST_NEWS: Duration = Duration::from_secs(2);
 
 thread_local! {
-    /// Panics of this thread, which runs one world at a time.
+    /// Panics on this thread, which runs one simulation at a time.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
@@ -36,12 +37,12 @@ pub(crate) struct Report {
     pub(crate) operations: usize,
     pub(crate) acknowledged: usize,
     pub(crate) compared: u64,
-    /// The first broken promise.
+    /// The first invariant violation.
     pub(crate) failure: Option<String>,
     pub(crate) tail: String,
 }
 
-/// Panics in tasks are kept by their handles, which nobody may look at: they are noted here.
+/// Installs a hook that records panics. A panic in a detached task would otherwise go unnoticed.
 pub(crate) fn note_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -61,9 +62,9 @@ pub(crate) fn run(seed: u64) -> Report {
     let world = runtime.block_on(async { World::new(seed) });
     let lived = std::panic::catch_unwind(AssertUnwindSafe(|| {
         let world = Arc::clone(&world);
-        // A task like all others, so that it has its turn.
+        // Spawn the scenario so that the deterministic scheduler orders it too.
         let lived = runtime.block_on(async { world.spawn(live(Arc::clone(&world))).await });
-        lived.expect("a life without a panic");
+        lived.expect("the scenario does not panic");
     }));
     if lived.is_err() {
         world.broken("the simulation panicked".to_owned());
@@ -86,7 +87,7 @@ pub(crate) fn run(seed: u64) -> Report {
         tail: world.trace.tail(),
     };
     drop(history);
-    // Tasks first: they use the world.
+    // Drop the tasks first, because they use the world.
     drop(runtime);
     report
 }
@@ -136,8 +137,8 @@ async fn live(world: Arc<World>) {
     for client in clients {
         match timeout(CLIENT_LIMIT, client).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => world.broken(format!("a client: {error}")),
-            Err(_) => world.broken("a client did not end".to_owned()),
+            Ok(Err(error)) => world.broken(format!("client task failed: {error}")),
+            Err(_) => world.broken("a client did not finish in time".to_owned()),
         }
     }
     nemesis::heal(&world).await;
@@ -152,11 +153,11 @@ async fn finish(world: &Arc<World>) {
     converged::service(world).await;
     dates::check(world);
     locks::run_out(world).await;
-    // All nodes know what came last.
+    // Let the last change reach all nodes.
     sleep(LAST_NEWS).await;
     instances::disperse(world).await;
     invariant::instances::converge(world).await;
-    // Everything that was promised is on disks: the power goes everywhere, and what was not synced.
+    // Acknowledged writes must be durable: cut all power and discard unsynced data.
     for index in 0..world.nodes() {
         world.crash(index, Loss::All).await;
     }

@@ -1,5 +1,5 @@
-//! What one node stands on: its tasks, which can be paused and killed, its disk, its chance, and
-//! its way into the network. It outlives the node's crashes.
+//! Simulated host of one node: its tasks (which can be paused and killed), disk, random number
+//! generator and network access. It survives node crashes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,7 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
-/// Milliseconds that a sync takes when nothing is wrong.
+/// Range of normal sync latency, in milliseconds.
 const SYNC_MILLIS: (u64, u64) = (1, 8);
 
 pub(crate) struct Station {
@@ -39,7 +39,7 @@ pub(crate) struct Station {
 #[derive(Default)]
 struct Pause {
     is_paused: bool,
-    /// Of tasks that would run, by their number.
+    /// Wakers of the tasks that became runnable during the pause, by task ID.
     wakers: BTreeMap<u64, Waker>,
 }
 
@@ -68,7 +68,7 @@ impl Station {
         }
     }
 
-    /// Ends all tasks of the node, wherever they are, as SIGKILL would.
+    /// Aborts all tasks of the node, like SIGKILL.
     pub(crate) async fn kill(&self) {
         loop {
             let tasks = std::mem::take(&mut *self.tasks.lock());
@@ -82,12 +82,12 @@ impl Station {
         }
     }
 
-    /// Whether the node has no task left.
+    /// Returns whether all tasks of the node have finished.
     pub(crate) fn is_idle(&self) -> bool {
         self.tasks.lock().iter().all(AbortHandle::is_finished)
     }
 
-    /// Stops or goes on, as SIGSTOP and SIGCONT.
+    /// Pauses or resumes the node, like SIGSTOP and SIGCONT.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         let wakers = {
             let mut pause = self.pause.lock();
@@ -108,7 +108,7 @@ impl Station {
     }
 }
 
-/// The last part of a path: the rest differs between runs.
+/// Returns the file name only, because the directory differs between runs.
 fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
@@ -147,7 +147,7 @@ impl Simulation for Station {
     ) -> BoxFuture<http::Response<Body>, StdError> {
         match self.world.upgrade() {
             Some(world) => Box::pin(network::call(world, self.index, address.to_owned(), request)),
-            None => Box::pin(async { Err(StdError::from("the world has ended")) }),
+            None => Box::pin(async { Err(StdError::from("the simulation has ended")) }),
         }
     }
 
@@ -177,7 +177,7 @@ impl Simulation for Station {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.with_world(|world| trace!(world, "n{} begins {}", self.index, name(to)));
+        self.with_world(|world| trace!(world, "n{} renames a file to {}", self.index, name(to)));
         self.disk.lock().rename(from, to)
     }
 

@@ -1,4 +1,4 @@
-//! Bodies of calls, part by part.
+//! Request and response bodies as streams of frames.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
 
-/// One part of a body.
+/// A frame, an error or the end of a body.
 #[derive(Debug)]
 pub(crate) enum Part {
     Frame(Frame<Bytes>),
@@ -45,7 +45,7 @@ impl Part {
 }
 
 impl Parts {
-    /// The next part; the last one is an end.
+    /// Returns the next part. The last one is `End` or `Failed`.
     pub(crate) async fn next(&mut self) -> Option<Part> {
         let body = self.0.as_mut()?;
         let part = match body.frame().await {
@@ -58,7 +58,7 @@ impl Parts {
     }
 }
 
-/// A body that comes over the network.
+/// A body received over the simulated network.
 pub(crate) struct Incoming {
     parts: mpsc::Receiver<Result<Part, Status>>,
     ended: bool,
@@ -70,7 +70,7 @@ impl Incoming {
         Self { parts, ended: false, guard: None }
     }
 
-    /// Holds something until this body is dropped.
+    /// Keeps `guard` alive until this body is dropped.
     pub(crate) fn holding(mut self, guard: DropGuard) -> Self {
         self.guard = Some(guard);
         self
@@ -103,7 +103,7 @@ impl hyper::body::Body for Incoming {
     }
 }
 
-/// The body of a call of one message.
+/// The buffered body of a unary call.
 #[derive(Debug, Clone)]
 pub(crate) struct Collected(Bytes);
 

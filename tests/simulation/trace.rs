@@ -1,4 +1,4 @@
-//! What happened, in order: hashed to compare two runs of a seed, the end kept to be read.
+//! Event trace of a run. Its hash verifies determinism, and its last lines are printed on failure.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hasher};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Lines kept for the report of a failure.
+/// Number of lines retained for a failure report.
 const KEPT_LINES: usize = 400;
 
 #[derive(Debug)]
@@ -21,7 +21,7 @@ struct Inner {
     hasher: DefaultHasher,
     lines: u64,
     tail: VecDeque<String>,
-    /// All lines, when a file of them was asked for.
+    /// All lines, if `QUORATE_SIM_TRACE` is set.
     all: Option<Vec<String>>,
 }
 
@@ -33,7 +33,7 @@ impl Trace {
         Self { start: Instant::now(), inner }
     }
 
-    /// Simulated time since the beginning.
+    /// Returns the simulated time since the start of the run.
     pub(crate) fn elapsed(&self) -> std::time::Duration {
         self.start.elapsed()
     }
@@ -52,7 +52,7 @@ impl Trace {
         inner.tail.push_back(line);
     }
 
-    /// The hash of everything so far, and the number of lines.
+    /// Returns the hash and the number of lines so far.
     pub(crate) fn hash(&self) -> (u64, u64) {
         let inner = self.inner.lock();
         (inner.hasher.finish(), inner.lines)
@@ -73,7 +73,7 @@ impl Trace {
     }
 }
 
-/// Hash of some bytes, for a line of the trace.
+/// Returns a short hash of `bytes` for use in a trace line.
 pub(crate) fn digest(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

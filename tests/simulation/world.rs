@@ -1,4 +1,4 @@
-//! The world of one seed: nodes, network, clocks, and everything that is known of them.
+//! State of one simulation run: nodes, network, clocks and the checkers' records.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ use crate::random::Random;
 use crate::station::Station;
 use crate::trace::{Trace, trace};
 
-/// 2026-01-01: where every wall clock starts.
+/// Initial time of every wall clock: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Small, so that segments roll and snapshots are taken and sent many times in a run.
 const SEGMENT_BYTES: u32 = 16 << 10;
@@ -51,9 +51,10 @@ pub(crate) struct World {
     pub(crate) instances: Mutex<Instances>,
     /// The safety phase has ended: clients and faults stop.
     pub(crate) is_over: AtomicBool,
-    /// A node is without its disk, or its successor does not vote yet: another one must keep its own.
+    /// Whether a disk is lost and the replacement node is not yet a voter. No second disk may be
+    /// lost meanwhile.
     pub(crate) is_replacing: AtomicBool,
-    /// Who waits for a vote of a later term than this.
+    /// A term, and a channel that receives the first vote cast in a later term.
     pub(crate) ballot: Mutex<Option<(u64, oneshot::Sender<Ballot>)>>,
     slots: Vec<Slot>,
     gate: Arc<Gate>,
@@ -70,15 +71,15 @@ struct Slot {
 #[derive(Default)]
 struct State {
     running: Option<Running>,
-    /// Of the next start or the present one.
+    /// Incremented at each start.
     incarnation: u64,
     clock_offset_ms: i64,
-    /// The node may end by itself: a fault was put into its disk.
+    /// Whether the node may stop on its own because a disk fault was injected.
     may_fail: bool,
     is_stopping: bool,
 }
 
-/// A vote that a node has told another one.
+/// A vote that a node has granted.
 #[derive(Debug)]
 pub(crate) struct Ballot {
     pub(crate) voter: usize,
@@ -141,7 +142,7 @@ impl World {
         Random::new(self.seed, part)
     }
 
-    /// Runs beside the nodes, as part of none of them.
+    /// Spawns a task that belongs to no node.
     pub(crate) fn spawn<F>(&self, task: F) -> tokio::task::JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
@@ -150,9 +151,9 @@ impl World {
         self.gate.spawn(task)
     }
 
-    /// Notes the first broken promise.
+    /// Traces an invariant violation. The first one becomes the run's failure.
     pub(crate) fn broken(&self, what: String) {
-        trace!(self, "BROKEN {what}");
+        trace!(self, "VIOLATION {what}");
         self.failure.lock().get_or_insert(what);
     }
 
@@ -173,7 +174,7 @@ impl World {
         (0..self.nodes()).find(|index| address == self::address(*index))
     }
 
-    /// The node, if it is up.
+    /// Returns the node if it is up.
     pub(crate) fn running(&self, index: usize) -> Option<Running> {
         self.slots[index].state.lock().running.clone()
     }
@@ -190,7 +191,7 @@ impl World {
         self.slots[index].state.lock().clock_offset_ms += by_ms;
     }
 
-    /// Lets a node end by itself without that being a failure.
+    /// Sets whether the node may stop on its own without failing the run.
     pub(crate) fn allow_failure(&self, index: usize, may_fail: bool) {
         self.slots[index].state.lock().may_fail = may_fail;
     }
@@ -203,7 +204,7 @@ impl World {
         EPOCH_MS + u64::try_from(self.trace.elapsed().as_millis()).unwrap_or_default()
     }
 
-    /// The true date, if most nodes' clocks say it.
+    /// Returns the true time if a majority of the clocks are correct.
     pub(crate) fn date_ms(&self) -> Option<u64> {
         let is_right = |slot: &&Slot| slot.state.lock().clock_offset_ms == 0;
         let right = self.slots.iter().filter(is_right).count();
@@ -257,7 +258,7 @@ impl World {
                 self.station(index).kill().await;
                 return Err(Some(error));
             }
-            // Killed while it started.
+            // The node was killed during startup.
             Err(_) => return Err(None),
         };
         let calls = node.peer_calls();
@@ -277,7 +278,7 @@ impl World {
         Ok(())
     }
 
-    /// A node has ended by itself: allowed only after a fault of its disk.
+    /// Handles a node that stopped on its own, which is allowed only after a disk fault.
     fn ended(self: &Arc<Self>, index: usize, why: &str) {
         let (is_stopping, may_fail) = {
             let state = self.slots[index].state.lock();
@@ -288,18 +289,18 @@ impl World {
             return;
         }
         if !may_fail {
-            self.broken(format!("n{index} ended by itself: {why}"));
+            self.broken(format!("n{index} stopped unexpectedly: {why}"));
         }
         let world = Arc::clone(self);
         self.spawn(async move {
-            // What runs is the process that exits.
+            // Simulate the process exit by killing the remaining tasks.
             world.crash(index, Loss::Torn).await;
             tokio::time::sleep(Duration::from_millis(300)).await;
             world.restart(index).await;
         });
     }
 
-    /// Kills a node. Gives whether it was up.
+    /// Kills a node. Returns whether it was up.
     pub(crate) async fn crash(self: &Arc<Self>, index: usize, loss: Loss) -> bool {
         let was_up = self.slots[index].state.lock().running.take().is_some();
         let knows = |index| self.running(index).is_some_and(|it| it.node.is_settled());
@@ -314,18 +315,21 @@ impl World {
         let mut random =
             Random::new(self.seed, &format!("crash {index} {:?}", self.trace.elapsed()));
         let (sectors, names) = station.disk.lock().crash(loss, &mut random);
-        trace!(self, "n{index} crashed: {loss:?} lost {sectors} sectors, {names} names");
+        trace!(
+            self,
+            "n{index} crashed: {loss:?} lost {sectors} sectors, {names} directory changes"
+        );
         was_up
     }
 
-    /// Kills a node and takes its disk away: what starts there next is another one.
+    /// Kills a node and wipes its disk, so that it restarts with a new identity.
     pub(crate) async fn lose_disk(self: &Arc<Self>, index: usize) {
         self.crash(index, Loss::All).await;
         std::fs::remove_dir_all(&self.slots[index].data_dir).expect("remove a data directory");
         trace!(self, "n{index} lost its disk");
     }
 
-    /// Starts a node again after a crash; a full disk is waited for.
+    /// Restarts a node after a crash, retrying while a disk fault prevents it.
     pub(crate) async fn restart(self: &Arc<Self>, index: usize) {
         for _ in 0..200 {
             if self.is_up(index) || !self.station(index).is_idle() {
@@ -338,7 +342,7 @@ impl World {
                     let why = chain(&error);
                     let is_fault = why.contains("injected") || why.contains("no storage space");
                     if !is_fault {
-                        self.broken(format!("n{index} does not start: {why}"));
+                        self.broken(format!("n{index} failed to start: {why}"));
                         return;
                     }
                     tokio::time::sleep(Duration::from_millis(250)).await;
@@ -347,17 +351,17 @@ impl World {
         }
     }
 
-    /// Tells the network who is paused.
+    /// Updates the network with the set of paused nodes.
     pub(crate) fn refresh(&self) {
         self.network.change(|index| self.station(index).is_paused(), |_, _, _| {});
     }
 
-    /// The node is told to stop: that it ends is no failure.
+    /// Marks a node as shutting down, so that its exit does not fail the run.
     pub(crate) fn stopping(&self, index: usize) {
         self.slots[index].state.lock().is_stopping = true;
     }
 
-    /// A node has answered who asked for its vote.
+    /// Reports a node's vote to a waiting fault, after the node has handled a vote request.
     pub(crate) fn has_voted(&self, voter: usize) {
         let Some(running) = self.running(voter) else { return };
         let status = running.node.status();
@@ -371,7 +375,7 @@ impl World {
         }
     }
 
-    /// Checks that a node that is down has what it told of its vote on its disk.
+    /// Checks that a crashed node persisted the vote that it granted.
     pub(crate) fn check_ballot(&self, ballot: &Ballot) {
         let kept = log::verify(&self.slots[ballot.voter].data_dir.join("raft"));
         let vote = kept.as_ref().ok().and_then(|log| log.vote);
@@ -384,14 +388,14 @@ impl World {
         }
     }
 
-    /// Whether a file is part of the node's log.
+    /// Returns whether the inode belongs to the node's Raft log.
     pub(crate) fn has_log_file(&self, index: usize, inode: u64) -> bool {
         let files = std::fs::read_dir(self.slots[index].data_dir.join("raft"));
         let inodes = files.into_iter().flatten().flatten().filter_map(|it| it.metadata().ok());
         inodes.into_iter().any(|it| it.ino() == inode)
     }
 
-    /// Notes the state of a replica.
+    /// Records a replica's fingerprint and compares it with the others.
     pub(crate) fn observe(&self, index: usize, mark: quorate_core::store::Fingerprint) {
         let odd = self.replicas.lock().observe(index, mark);
         if let Some(odd) = odd {
@@ -404,13 +408,13 @@ pub(crate) fn address(index: usize) -> String {
     format!("n{index}:7848")
 }
 
-/// The key of this number. Clients write the first few.
+/// Returns the config key with this index. Clients write only the first few.
 pub(crate) fn key(index: usize) -> GroupKey {
     let data_id = DataId::parse(&format!("key{index}")).expect("a data id");
     GroupKey::new(&NamespaceId::public(), &Group::parse("g").expect("a group"), &data_id)
 }
 
-/// An error with all its causes.
+/// Formats an error with its chain of sources.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

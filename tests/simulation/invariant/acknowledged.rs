@@ -1,5 +1,5 @@
-//! No acknowledged write is lost: in the end every key is as its last acknowledged write left it,
-//! or as a later write did whose outcome nobody was told.
+//! No acknowledged write is lost. The final value of each key comes from its last acknowledged
+//! write, or from a later write with an unknown outcome.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use quorate_core::time::Revision;
 use crate::history::{Action, Outcome, content};
 use crate::world::World;
 
-/// Compares the end with what was acknowledged. All nodes have converged.
+/// Compares the final state with the acknowledged writes. Call it after all nodes have converged.
 pub(crate) fn check(world: &World) {
     let Some(running) = world.running(0) else { return };
     let history = world.history.lock();
@@ -17,7 +17,10 @@ pub(crate) fn check(world: &World) {
         if let Some(revision) = operation.outcome.revision() {
             let twice = by_revision.insert(revision, (operation.key, operation.action));
             if let Some(other) = twice {
-                world.broken(format!("{:?} and {other:?} share {revision}", operation.action));
+                world.broken(format!(
+                    "{:?} and {other:?} have the same revision {revision}",
+                    operation.action
+                ));
             }
         }
     }
@@ -37,7 +40,7 @@ pub(crate) fn check(world: &World) {
             }
             (Some(_), None) => false,
             (None, None) => true,
-            // Somebody's removal without an answer may have come later.
+            // A removal with an unknown outcome may have been applied later.
             (None, Some(_)) => history.operations.iter().any(|it| {
                 it.key == key && it.action == Action::Remove && it.outcome == Outcome::Unknown
             }),
@@ -45,7 +48,7 @@ pub(crate) fn check(world: &World) {
         if !is_kept {
             let stored = datum.map(|datum| datum.modify_revision());
             world.broken(format!(
-                "lost: {:?} of key{key} at {revision}, now {stored:?}",
+                "acknowledged write lost: {:?} of key{key} at revision {revision}, now {stored:?}",
                 last.action
             ));
         }

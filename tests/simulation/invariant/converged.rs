@@ -1,5 +1,5 @@
-//! When all faults have stopped, the nodes agree again within a bounded time: one leader, equal
-//! state, and a write works at every one of them.
+//! After all faults stop, the nodes converge within a bounded time: they have one leader and equal
+//! state, and each node accepts writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use crate::history::{Action, Outcome};
 use crate::trace::trace;
 use crate::world::World;
 
-/// How long agreement may take.
+/// Time limit for convergence.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
-/// How long one write or read may take then.
+/// Time limit for one write or read after convergence.
 const OPERATION_LIMIT: Duration = Duration::from_secs(5);
 
-/// Waits until all nodes are ready, know one leader and have applied the same.
+/// Waits until all nodes are ready and report the same leader and revision.
 pub(crate) async fn agreement(world: &Arc<World>) -> bool {
     let begin = Instant::now();
     let mut state = String::new();
@@ -47,11 +47,11 @@ pub(crate) async fn agreement(world: &Arc<World>) -> bool {
             );
         }
         if are_ready && leaders.len() == 1 && revisions.len() == 1 && !leaders.contains(&None) {
-            trace!(world, "agreed after {:?}: {state}", begin.elapsed());
+            trace!(world, "converged after {:?}: {state}", begin.elapsed());
             return true;
         }
     }
-    world.broken(format!("no agreement within {LIMIT:?}: {state}"));
+    world.broken(format!("nodes did not converge within {LIMIT:?}: {state}"));
     false
 }
 

@@ -1,17 +1,18 @@
-//! A change gets the true date when most nodes' clocks say it, whichever of them leads.
+//! A change gets a correct timestamp if a majority of the clocks are correct, whichever node leads.
 
 use crate::world::World;
 
-/// Milliseconds that a date may be off: honest clocks differ, and dates stand still where they do.
+/// Allowed timestamp error. Correct clocks differ slightly, and timestamps do not advance across
+/// that difference.
 const NEAR_MS: u64 = 10_000;
 
-/// Looks at the last write, which was made just now.
+/// Checks the timestamp of the latest write, which must have just completed.
 pub(crate) fn check(world: &World) {
     let (Some(running), Some(now)) = (world.running(0), world.date_ms()) else { return };
     let store = running.node.store();
     let written = world.keys.iter().filter_map(|key| store.config(key).0);
     let Some(last) = written.max_by_key(|datum| datum.modify_revision()) else { return };
     if last.modified().0.abs_diff(now) > NEAR_MS {
-        world.broken(format!("a change of {now} has the date {}", last.modified().0));
+        world.broken(format!("a change made at {now} has the timestamp {}", last.modified().0));
     }
 }

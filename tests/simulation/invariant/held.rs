@@ -1,6 +1,5 @@
-//! No listener misses a change: a held poll whose claim is not what its node has ends at once, the
-//! watch index holds the live listeners and nobody else, and in the end every listener has the
-//! last md5.
+//! No listener misses a change. A held long poll with a stale MD5 completes promptly, the watch
+//! index contains exactly the live listeners, and every listener ends with the latest MD5.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,28 +9,28 @@ use tokio::time::Instant;
 use crate::listener::Claims;
 use crate::world::World;
 
-/// How long an announcement may take on a node that runs.
+/// Time limit for a running node to notify a listener.
 const ANNOUNCED_WITHIN: Duration = Duration::from_millis(500);
 
-/// A poll as its listener sees it.
+/// The client's view of a held long poll.
 #[derive(Debug)]
 pub(crate) struct HeldPoll {
     pub(crate) home: usize,
     pub(crate) incarnation: u64,
     pub(crate) claims: Claims,
-    /// Since when its node has something else.
+    /// Time at which the node's MD5 was first seen to differ from the client's.
     pub(crate) stale_since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Held {
-    /// By listener.
+    /// Held long polls, by listener.
     pub(crate) polls: BTreeMap<usize, HeldPoll>,
-    /// Where each listener is and what it believes.
+    /// Node and client MD5s of each listener.
     pub(crate) claims: BTreeMap<usize, (usize, Claims)>,
 }
 
-/// Looks at all nodes that run.
+/// Checks the held long polls and the watch index of every running node.
 pub(crate) fn check(world: &World) {
     for index in 0..world.nodes() {
         let is_paused = world.station(index).is_paused();
@@ -53,7 +52,7 @@ pub(crate) fn check(world: &World) {
                     let since = *poll.stale_since.get_or_insert_with(Instant::now);
                     if since.elapsed() > ANNOUNCED_WITHIN {
                         world.broken(format!(
-                            "l{number} at n{index} was not told that key{key} changed"
+                            "l{number} at n{index} was not notified that key{key} changed"
                         ));
                     }
                 }
@@ -63,20 +62,20 @@ pub(crate) fn check(world: &World) {
         let index_size = running.node.watch_index().listeners();
         if index_size != keys || running.node.polls().held() != polls {
             world.broken(format!(
-                "n{index} has {index_size} listeners, {keys} keys are listened to"
+                "n{index} has {index_size} listeners in its watch index, expected {keys}"
             ));
         }
     }
 }
 
-/// In the end every listener believes what its node has.
+/// Checks that every listener ends with the same MD5s as its node.
 pub(crate) fn check_final(world: &World) {
     let held = world.held.lock();
     for (number, (home, claims)) in &held.claims {
         let Some(running) = world.running(*home) else { continue };
         for (key, md5) in claims {
             if running.node.store().md5(&world.keys[*key]) != *md5 {
-                world.broken(format!("l{number} at n{home} ends without the last key{key}"));
+                world.broken(format!("l{number} at n{home} ended with a stale MD5 for key{key}"));
             }
         }
     }

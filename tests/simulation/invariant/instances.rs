@@ -1,5 +1,5 @@
-//! What lasts is on every list, all the time; what was taken back does not return; in the end all
-//! nodes have the same lists.
+//! Every node always lists the long-lived instances, deregistered instances do not reappear, and
+//! all nodes end with the same instance lists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep};
 use crate::instances::{crowded, service};
 use crate::world::World;
 
-/// For a registration to reach all nodes and their files, one after the other restarted or out of
-/// reach: longer than any fault.
+/// Time for a registration to be replicated and persisted on all nodes, even if they restart or are
+/// unreachable in turn. Longer than any fault.
 const SPREAD: Duration = Duration::from_secs(15);
-/// After the last fault, for instances of lost connections to be given up.
+/// Time limit, after the last fault, for the instances of lost connections to expire.
 const LIMIT: Duration = Duration::from_secs(70);
 
-/// How many of the crowd a node still lists.
+/// Returns the number of churn instances that a node still lists.
 fn left(world: &World, node: &Node) -> usize {
     let services = crowded(world);
     services.iter().map(|service| node.naming().seen(service).instances.len()).sum()
@@ -27,7 +27,7 @@ fn ports(node: &Node, name: &str) -> BTreeSet<u16> {
     node.naming().seen(&service(name)).instances.iter().map(|it| it.port).collect()
 }
 
-/// Looks at the lists of all nodes that say that they know them.
+/// Checks that every ready node lists all long-lived instances.
 pub(crate) fn check(world: &World) {
     let lasting: Vec<u16> = {
         let instances = world.instances.lock();
@@ -46,7 +46,7 @@ pub(crate) fn check(world: &World) {
     }
 }
 
-/// Waits until all nodes have the same lists, with what lasts and without what was taken back.
+/// Waits until all nodes list the long-lived instances and no deregistered ones.
 pub(crate) async fn converge(world: &Arc<World>) {
     let begun = Instant::now();
     loop {
@@ -70,7 +70,7 @@ pub(crate) async fn converge(world: &Arc<World>) {
             return;
         }
         if begun.elapsed() > LIMIT && !has_gone {
-            world.broken(format!("instances that were taken back are listed: {crowd:?}"));
+            world.broken(format!("deregistered instances are still listed: {crowd:?}"));
             return;
         }
         if begun.elapsed() > LIMIT {
@@ -78,7 +78,9 @@ pub(crate) async fn converge(world: &Arc<World>) {
                 .filter_map(|index| world.running(index))
                 .map(|running| (running.node.id(), running.node.naming().published(None)))
                 .collect();
-            world.broken(format!("lists differ: {lists:?}; gone {gone:?}; they hold {held:#?}"));
+            world.broken(format!(
+                "instance lists differ: {lists:?}; deregistered: {gone:?}; registries: {held:#?}"
+            ));
             return;
         }
         sleep(Duration::from_millis(200)).await;

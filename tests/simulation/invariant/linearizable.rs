@@ -1,13 +1,15 @@
-//! Every key is a linearizable register: there is one order of all operations on it that respects
-//! who returned before whom was called, and in which each one answers what it answered.
+//! Each key is a linearizable register: its operations have a total order that respects real time
+//! and explains every result.
 //!
-//! The search is Wing and Gong's with Lowe's memory: one operation after the other is put into the
-//! order, and a set of operations with the register they leave is tried once. An operation whose
-//! outcome is unknown may be put anywhere after its call, or nowhere. It is only tried where the next
-//! one would not fit without it: elsewhere it could as well come later, or not at all. Nor is an order
-//! followed where another has got as far with only some of its unknown operations. Acknowledged
-//! writes carry their revision and are only tried in its order: that is a promise too, and keeps the
-//! search short.
+//! The search is the Wing and Gong algorithm with Lowe's memoization. It appends one operation at a
+//! time, and visits each combination of linearized operations and register value once. Three rules
+//! prune it:
+//!
+//! - An operation with an unknown outcome may take effect at any time after its invocation, or
+//!   never. It is tried only where the next operation is invalid without it; elsewhere it could
+//!   equally be delayed or omitted.
+//! - An order is dropped if another reached the same state with a subset of its unknown operations.
+//! - Acknowledged writes are tried only in revision order, which is itself a guarantee.
 
 use std::collections::{HashMap, HashSet};
 
@@ -15,14 +17,14 @@ use quorate_core::time::Revision;
 
 use crate::history::{Action, History, Operation, Outcome, Value};
 
-/// Configurations tried before the search gives up.
+/// Maximum number of states to visit before the search aborts.
 const LIMIT: usize = 4_000_000;
 
-/// How a search ended.
+/// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Linearizable,
-    /// With the longest order that was found: its length, and what the register then held.
+    /// Not linearizable. Holds the length and final register value of the longest valid order.
     Broken {
         placed: usize,
         register: Option<Value>,
@@ -30,7 +32,7 @@ pub(crate) enum Verdict {
     Undecided,
 }
 
-/// Checks every key of the history, and says what is wrong.
+/// Checks every key of the history and returns the violations.
 pub(crate) fn check(history: &History, keys: usize) -> Vec<String> {
     let mut wrong = Vec::new();
     for key in 0..keys {
@@ -50,7 +52,8 @@ pub(crate) fn check(history: &History, keys: usize) -> Vec<String> {
     wrong
 }
 
-/// A read without an answer says nothing, and a refused write must not have happened.
+/// Returns whether the search must consider an operation. A read without a response constrains
+/// nothing, and a rejected write must have no effect.
 fn counts(operation: &Operation) -> bool {
     match operation.outcome {
         Outcome::Unknown => operation.action != Action::Read,
@@ -64,7 +67,8 @@ fn counts(operation: &Operation) -> bool {
     }
 }
 
-/// What an operation leaves of the register; `None` when its answer does not fit.
+/// Returns the register value after an operation, or `None` if its outcome is impossible in this
+/// state.
 fn step(operation: &Operation, register: Option<Value>) -> Option<Option<Value>> {
     let fits = |fits: bool, after: Option<Value>| fits.then_some(after);
     match (operation.action, operation.outcome) {
@@ -85,13 +89,13 @@ fn step(operation: &Operation, register: Option<Value>) -> Option<Option<Value>>
 
 type Placed = Vec<u64>;
 
-/// Some operations in an order, and what follows from it.
+/// A partial linearization and the resulting register value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Order {
     placed: Placed,
     register: Option<Value>,
-    /// The register before the last operation, if nobody knows whether that one happened: the next one
-    /// must not fit there.
+    /// The register value before the last operation, if that operation's outcome is unknown. The
+    /// next operation must be invalid for this value.
     without_last: Option<Option<Value>>,
 }
 
@@ -99,7 +103,8 @@ fn holds(placed: &Placed, at: usize) -> bool {
     placed[at / 64] & (1 << (at % 64)) != 0
 }
 
-/// For each set of known operations and the register after it: the orders that got there.
+/// The orders visited so far, grouped by their operations with known outcomes and their register
+/// value.
 struct Reached {
     known: Placed,
     orders: HashMap<(Placed, Option<Value>), Vec<Placed>>,
@@ -114,7 +119,8 @@ impl Reached {
         Self { known, orders: HashMap::new() }
     }
 
-    /// Notes an order; false if another got as far with only some of its unknown operations.
+    /// Records an order. Returns false if another reached the same state with a subset of its
+    /// unknown operations.
     fn is_least(&mut self, Order { placed, register, .. }: &Order) -> bool {
         let known = placed.iter().zip(&self.known).map(|(placed, known)| placed & known).collect();
         let others = self.orders.entry((known, *register)).or_default();
@@ -127,7 +133,7 @@ impl Reached {
     }
 }
 
-/// Looks for an order.
+/// Searches for a linearization.
 pub(crate) fn search(operations: &[Operation]) -> Verdict {
     let words = operations.len().div_ceil(64).max(1);
     let mut tried: HashSet<Order> = HashSet::new();
@@ -139,7 +145,7 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
         if count > longest.0 {
             longest = (count, register);
         }
-        // Whoever returned first among those not yet placed: nothing called later may come before.
+        // The earliest return among the remaining operations. Nothing invoked after it can go next.
         let left = || (0..operations.len()).filter(|at| !holds(&placed, *at));
         let Some(bound) = left().filter_map(|at| operations[at].returned_surely()).min() else {
             return Verdict::Linearizable;
@@ -150,13 +156,13 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
             .filter(|at| operations[*at].invoked < bound)
             .filter(|at| operations[*at].outcome.revision().is_none_or(|it| Some(it) == least))
             .collect();
-        // Unknown removals are all alike: one of them is tried.
+        // Removals with unknown outcomes are interchangeable, so try only one.
         let is_removal = |at: usize| {
             (operations[at].action, operations[at].outcome) == (Action::Remove, Outcome::Unknown)
         };
         let removal = next.iter().copied().find(|at| is_removal(*at));
         next.retain(|at| !is_removal(*at) || Some(*at) == removal);
-        // The stack takes the last one first: those that surely happened, by their return.
+        // The stack pops the last entry first, so known outcomes are tried first, by return time.
         next.sort_by_key(|at| {
             std::cmp::Reverse(operations[*at].returned_surely().unwrap_or(u64::MAX))
         });
@@ -182,7 +188,7 @@ pub(crate) fn search(operations: &[Operation]) -> Verdict {
 }
 
 impl Operation {
-    /// When it returned, if it then had surely happened.
+    /// Returns the completion time if the outcome is known.
     fn returned_surely(&self) -> Option<u64> {
         self.returned.filter(|_| self.outcome != Outcome::Unknown)
     }
@@ -211,12 +217,16 @@ mod tests {
         };
         let mismatch = Outcome::Mismatch(Revision(2));
         let cases: Vec<(&str, Vec<Operation>, bool)> = vec![
-            ("nothing", vec![], true),
+            ("empty history", vec![], true),
             ("write, read", vec![publish(1, 1, 2, done(1)), read(Some(1), 3, 4)], true),
             ("stale read", vec![publish(1, 1, 2, done(1)), read(None, 3, 4)], false),
-            ("read beside a write", vec![publish(1, 1, 9, done(1)), read(None, 2, 3)], true),
             (
-                "seen, then unseen",
+                "read concurrent with a write",
+                vec![publish(1, 1, 9, done(1)), read(None, 2, 3)],
+                true,
+            ),
+            (
+                "new value, then old value",
                 vec![publish(1, 1, 9, done(1)), read(Some(1), 2, 3), read(None, 4, 5)],
                 false,
             ),
@@ -231,7 +241,7 @@ mod tests {
                 false,
             ),
             (
-                "revisions against time",
+                "revisions contradict real time",
                 vec![publish(1, 1, 2, done(7)), publish(2, 3, 4, done(6))],
                 false,
             ),
@@ -241,12 +251,12 @@ mod tests {
                 true,
             ),
             (
-                "compare and set of another",
+                "compare-and-set succeeds with the wrong value",
                 vec![publish(1, 1, 2, done(1)), compare(9, 2, 3, 4, done(2))],
                 false,
             ),
             (
-                "a mismatch without cause",
+                "spurious mismatch",
                 vec![publish(1, 1, 2, done(1)), compare(1, 2, 3, 4, mismatch)],
                 false,
             ),
@@ -256,7 +266,7 @@ mod tests {
         }
     }
 
-    /// A search that tries each of them everywhere gives up.
+    /// Without pruning, the search would try each write at every position and hit its limit.
     #[test]
     fn many_unknown_writes_leave_nothing_undecided() {
         let unknown = |value| operation(Action::Publish(value), 1, 2, Outcome::Unknown);
@@ -269,11 +279,12 @@ mod tests {
         operations.push(read(Some(7), 1000));
         assert!(
             matches!(search(&operations), Verdict::Broken { .. }),
-            "seen, gone, and seen again"
+            "an overwritten value must not reappear"
         );
     }
 
-    /// A removal lets any compare-and-set fit, and that any removal: there are more such chains than can be tried.
+    /// A removal enables any compare-and-set, which enables any removal. There are too many such
+    /// chains to enumerate.
     #[test]
     fn issue_18_unknown_writes_that_let_each_other_fit_leave_nothing_undecided() {
         let unknown = |action| operation(action, 3, 4, Outcome::Unknown);

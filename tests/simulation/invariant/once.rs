@@ -1,5 +1,5 @@
-//! A write is applied once, however often it was sent: each content is that of one write, so no two
-//! revisions have the same.
+//! A write is applied at most once, however often it is sent. Each write has unique content, so no
+//! two revisions may have the same content.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,14 @@ use quorate_core::kind::history::Kept;
 use crate::history::number;
 use crate::world::World;
 
-/// Looks at what the history has kept and at what is there in the end. All nodes have converged.
+/// Checks the retained history and the final state. Call it after all nodes have converged.
 pub(crate) fn check(world: &World) {
     let Some(running) = world.running(0) else { return };
     let state = running.node.store().freeze();
     for (key, group_key) in world.keys.iter().enumerate() {
-        let past = state.history_of(group_key).map(|record| record.read().expect("a whole record"));
+        let past = state
+            .history_of(group_key)
+            .map(|record| record.read().expect("a readable history record"));
         let kept = past.filter_map(|record| match &record.kept {
             Kept::Formal(datum) => Some(datum.clone()),
             Kept::Gray(_) => None,

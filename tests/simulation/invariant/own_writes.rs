@@ -1,5 +1,5 @@
-//! Who was told `true` never reads the old one from the node it spoke to, and a read of a least
-//! revision is at least as new.
+//! Read-your-writes: after a node acknowledges a write, it never returns older content. A read with
+//! a minimum revision is at least that recent.
 
 use quorate_core::command::Outcome;
 use quorate_core::time::Revision;
@@ -8,8 +8,7 @@ use crate::client::Seen;
 use crate::history::Action;
 use crate::world::World;
 
-/// Compares what a node has with a write that it has acknowledged, or that was acknowledged
-/// elsewhere and waited for here.
+/// Compares a node's state with a write that it acknowledged, or whose revision it waited for.
 pub(crate) fn check(
     world: &World,
     node: usize,
@@ -20,7 +19,7 @@ pub(crate) fn check(
     (datum, at): &Seen,
 ) {
     if *at < revision {
-        world.broken(format!("n{node} answered revision {revision} and is at {at}"));
+        world.broken(format!("n{node} acknowledged revision {revision} but is at {at}"));
     }
     if outcome != Outcome::Done {
         return;
@@ -30,7 +29,7 @@ pub(crate) fn check(
         (value, datum.modify_revision())
     });
     let is_kept = match (action.value(), value) {
-        // Only a later write may have taken its place.
+        // Only a later write may have replaced the value.
         (_, Some((_, modified))) if modified > revision => true,
         (Some(written), Some((value, modified))) => value == Some(written) && modified == revision,
         (Some(_), None) => *at > revision,

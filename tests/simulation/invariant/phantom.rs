@@ -1,10 +1,10 @@
-//! Nothing is read that nobody wrote, nor anything whose writer was told that it was not written.
+//! No read returns content that was never written, or whose write was reported as failed.
 
 use std::collections::BTreeMap;
 
 use crate::history::{History, Outcome, content, number};
 
-/// Goes through all contents that anybody saw, and says what is wrong.
+/// Checks all observed content and returns the violations.
 pub(crate) fn check(history: &History) -> Vec<String> {
     let mut wrong = Vec::new();
     let writes: BTreeMap<_, _> = history
@@ -19,8 +19,8 @@ pub(crate) fn check(history: &History) -> Vec<String> {
             .filter(|write| write.key == *key && write.invoked < *moment);
         let why = match write.map(|write| write.outcome) {
             None => "was never written",
-            Some(Outcome::Refused) => "was refused",
-            Some(Outcome::Mismatch(_) | Outcome::Differed) => "did not compare",
+            Some(Outcome::Refused) => "was rejected",
+            Some(Outcome::Mismatch(_) | Outcome::Differed) => "failed its compare-and-set",
             Some(_) => continue,
         };
         let text: String = text.chars().take(12).collect();

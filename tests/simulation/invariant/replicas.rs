@@ -1,4 +1,4 @@
-//! Replicas at one revision are equal: same state hash, on every node, at every start.
+//! Replicas at the same revision have the same state hash, including after a restart.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,14 @@ use quorate_core::store::Fingerprint;
 
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
-    /// The first one seen at each revision, and where.
+    /// The first fingerprint seen at each revision, and its node.
     marks: BTreeMap<u64, (Fingerprint, usize)>,
     pub(crate) compared: u64,
 }
 
 impl Replicas {
-    /// Notes the state of a node. `Some`: it differs from another's at the same revision.
+    /// Records a node's fingerprint. Returns a violation if it differs from an earlier one at that
+    /// revision.
     pub(crate) fn observe(&mut self, node: usize, mark: Fingerprint) -> Option<String> {
         let (first, at) = *self.marks.entry(mark.revision.0).or_insert((mark, node));
         self.compared += u64::from(at != node);

@@ -1,4 +1,4 @@
-//! A leader's disk that is full, and one that forgets what a snapshot rests on.
+//! Disk faults on the leader: a full disk, and a power loss right after installing a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::disk::Loss;
 use crate::random::Random;
 use crate::world::{World, key};
 
-/// Longest that a leader may stay that cannot write.
+/// Time limit for a leader with a full disk to transfer leadership.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
 
-/// One full disk holds up nobody but its own node.
+/// Fills the leader's disk and checks that another node becomes leader.
 pub(super) async fn full_leader(world: &Arc<World>) {
     let Some((full, _)) = leader(world) else { return };
     world.station(full).disk.lock().faults.is_full = true;
@@ -26,21 +26,22 @@ pub(super) async fn full_leader(world: &Arc<World>) {
         }
     };
     if timeout(HANDED_OVER_WITHIN, handed_over).await.is_err() {
-        world.broken(format!("n{full} leads on without space"));
+        world.broken(format!("n{full} is still leader with a full disk"));
     }
     world.station(full).disk.lock().faults.is_full = false;
 }
 
-/// How often a node is looked at while something is waited for.
+/// Interval for polling a node's state.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// Longest that each step of an overruling may take.
+/// Time limit for each step of `overrule`.
 const STEP_WITHIN: Duration = Duration::from_secs(15);
-/// Entries that only the leader has that nobody hears: more than the others commit meanwhile.
+/// Entries appended by the isolated leader. More than the other nodes commit in the meantime.
 const UNHEARD: usize = 1000;
-/// What the others write meanwhile fills their logs, so that they are purged.
+/// Size of the filler writes that make the other nodes purge their logs.
 const LONG_BYTES: usize = 2000;
 
-/// What a node takes over from a snapshot rests on the truncation before it.
+/// Makes a deposed leader install a snapshot that conflicts with its log, then cuts its power. The
+/// log truncation must be durable before the snapshot is applied.
 pub(super) async fn overrule(world: &Arc<World>, random: &mut Random) {
     let Some((old, status)) = leader(world) else { return };
     let shared = status.last_index.unwrap_or_default();
@@ -61,7 +62,7 @@ pub(super) async fn overrule(world: &Arc<World>, random: &mut Random) {
         }
     };
     let is_contradicted = timeout(STEP_WITHIN, is_contradicted).await.is_ok();
-    // So slow that the power goes before anything is durable that nobody waits for.
+    // Slow down syncs so that only awaited ones complete before the power loss.
     world.station(old).disk.lock().faults.sync_millis = Some((400, 500));
     set_blocks(world, is_of_old, -1);
     let revision = |index| world.running(index).map(|it| it.node.store().revision());
@@ -78,13 +79,13 @@ pub(super) async fn overrule(world: &Arc<World>, random: &mut Random) {
     world.restart(old).await;
 }
 
-/// Long, and of a key that no client has.
+/// Returns a large write to a key that no client uses.
 fn filler() -> Command {
     let content = Bytes::from(vec![b'x'; LONG_BYTES]);
     client::publish(key(usize::MAX), content, None)
 }
 
-/// Has a node propose something. Nobody waits for it.
+/// Proposes a command on a node without waiting for the result.
 fn propose(world: &Arc<World>, index: usize, command: Command) {
     let Some(running) = world.running(index) else { return };
     let deadline = Instant::now() + Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! What an operator does about the members.
+//! Membership changes made by a simulated operator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
-/// Longest that a change is waited for at one node.
+/// Deadline for a membership change on one node.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
-/// Longest that it may take until a lost node has a successor that votes, other faults included.
+/// Time limit for a lost node's replacement to become a voter, allowing for concurrent faults.
 const REPLACED_WITHIN: Duration = Duration::from_secs(90);
 
-/// Asks a node for a change, if it is up.
+/// Requests a membership change on a node, if it is up.
 pub(super) async fn administer(
     world: &Arc<World>,
     index: usize,
@@ -28,14 +28,15 @@ pub(super) async fn administer(
     let deadline = Instant::now() + CHANGED_WITHIN;
     let asked = async move { node.administer(change, deadline).await };
     let asked = world.host(index).run(asked).expect("a simulated host");
-    // It may be killed, or stopped for a while.
+    // The node may be killed or paused.
     timeout(CHANGED_WITHIN * 5, asked).await.ok()?.ok()
 }
 
-/// A disk is lost. The empty node at its address votes in the end, and the one before is no member.
+/// Wipes a node's disk. The new node at that address must become a voter, and the old ID must be
+/// removed.
 pub(super) async fn replace(world: &Arc<World>, index: usize, random: &mut Random) {
     let Some(running) = world.running(index) else { return };
-    // With two lost disks of three, what was acknowledged may be gone.
+    // Losing two of three disks could lose acknowledged writes.
     if world.is_replacing.swap(true, Ordering::Relaxed) {
         return;
     }
@@ -55,16 +56,16 @@ pub(super) async fn replace(world: &Arc<World>, index: usize, random: &mut Rando
                 Change::Replace { old, new }
             };
             let told = administer(world, random.below(world.nodes()), change).await;
-            trace!(world, "n{index} is to be replaced: {told:?}");
+            trace!(world, "replacing n{index}: {told:?}");
         }
     };
     if timeout(REPLACED_WITHIN, replaced).await.is_err() {
-        world.broken(format!("n{index} has lost its disk and does not vote again"));
+        world.broken(format!("n{index} did not become a voter again after losing its disk"));
     }
     world.is_replacing.store(false, Ordering::Relaxed);
 }
 
-/// Whether the node that is there votes, and the one before it is no member.
+/// Returns whether the new node is a voter and the old ID is no longer a member.
 fn has_successor(world: &World, index: usize, old: u64) -> bool {
     let Some(new) = world.running(index).map(|running| running.node.id()) else { return false };
     let Some((_, status)) = leader(world) else { return false };

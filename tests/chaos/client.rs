@@ -1,4 +1,4 @@
-//! Writers and readers: each asks one thing at a time and writes down what it was told.
+//! Writers and readers. Each sends one request at a time and records the outcome in the history.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,11 +12,11 @@ use crate::harness::{Answer, Client, Outcome as Told, Read, Seed};
 use crate::history::{Action, Outcome, Value, content};
 use crate::world::{NODES, World, key};
 
-/// Past the server's deadline for a write.
+/// Request timeout. Longer than the server's write deadline.
 const PATIENCE: Duration = Duration::from_secs(7);
-/// A client that was refused asks another node after this.
+/// Delay before the next request after a failure.
 const BACK_OFF: Duration = Duration::from_millis(30);
-/// So that the machine is not the first thing to break.
+/// Delay between requests, to avoid overloading the test machine.
 const PAUSE: Duration = Duration::from_millis(5);
 
 fn own(seed: u64) -> Seed {
@@ -77,7 +77,7 @@ fn note(world: &World, outcome: Outcome) {
     }
 }
 
-/// What the key held when somebody last looked, to compare with: it may have changed since.
+/// Returns the last value observed for a key, for use in a compare-and-set. It may be stale.
 fn last_seen(world: &World, key: usize) -> Option<Value> {
     let history = world.history.lock();
     let last = history.operations.iter().rev().take(400).find(|it| {
@@ -113,7 +113,7 @@ async fn ask(client: &Client, number: usize, action: Action) -> Outcome {
 }
 
 fn found(answer: &Answer) -> Option<Value> {
-    answer.content().map(|text| crate::history::number(text).expect("a content of ours"))
+    answer.content().map(|text| crate::history::number(text).expect("content written by this test"))
 }
 
 const fn failed(told: &Told) -> Outcome {
@@ -123,7 +123,7 @@ const fn failed(told: &Told) -> Outcome {
     }
 }
 
-/// Who was told `true` reads it at the node it spoke to, or what was written later.
+/// Checks read-your-writes: the node that acknowledged a write returns that value or a later one.
 async fn own_write(world: &World, node: usize, number: usize, action: Action, at: Revision) {
     let name = key(number);
     let asked = world.clients[node].get(&name, Read::Local);

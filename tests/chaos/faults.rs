@@ -1,4 +1,4 @@
-//! What happens to the nodes, one thing after the other, as the seed has it.
+//! Injects faults into the nodes, one at a time, in an order chosen by the seed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use crate::harness::{Key, Node, Role, Seed, signal};
 use crate::net::{self, Cut};
 use crate::world::{NODES, SMALL_DISK, World};
 
-/// Longer than an election time-out.
+/// Longer than the election timeout.
 const LONG_STOP: Duration = Duration::from_secs(6);
 /// Longer than the longest write gap that the test accepts.
 const LONG_DOWNTIME: Duration = Duration::from_secs(8);
@@ -33,7 +33,7 @@ const KINDS: [&str; 14] = [
     "disk full then kill another",
 ];
 
-/// Faults until the time is over, each ended before the next; then none is left. How many of each.
+/// Injects and heals faults in turn for `length`. Returns how often each kind ran.
 pub(crate) async fn run(
     world: &World,
     nodes: &mut [Node],
@@ -47,7 +47,7 @@ pub(crate) async fn run(
         println!("SKIP lossy: the kernel's iptables has no statistic match");
     }
     let kinds = kinds();
-    // Each once before any twice.
+    // Run every kind once before repeating any.
     let mut waiting: Vec<&str> = Vec::new();
     while begun.elapsed() < length {
         if waiting.is_empty() {
@@ -88,12 +88,12 @@ pub(crate) async fn run(
     done
 }
 
-/// All kinds, or those that `QUORATE_CHAOS_FAULTS` names between commas.
+/// Returns the kinds in the comma-separated `QUORATE_CHAOS_FAULTS`, or all kinds if it is unset.
 fn kinds() -> Vec<&'static str> {
     let Ok(names) = std::env::var("QUORATE_CHAOS_FAULTS") else { return KINDS.to_vec() };
     let find = |name: &str| {
         let kind = KINDS.into_iter().find(|kind| *kind == name.trim());
-        kind.unwrap_or_else(|| panic!("no fault {name:?}: there are {KINDS:?}"))
+        kind.unwrap_or_else(|| panic!("unknown fault {name:?}: expected one of {KINDS:?}"))
     };
     names.split(',').map(find).collect()
 }
@@ -137,12 +137,12 @@ async fn one(nodes: &mut [Node], kind: &str, victims: &[usize], hold: Duration) 
         "lossy" => cut(victim, Cut::Lossy(20), hold * 2).await,
         "reset" => cut(victim, Cut::Reset, hold).await,
         "disk full" => disk_full(nodes, hold * 2).await,
-        other => panic!("no fault {other}"),
+        other => panic!("unknown fault {other}"),
     }
 }
 
 async fn killed(nodes: &mut [Node], victims: &[usize], hold: Duration) {
-    // All are stopped first, so that none acts on the death of another.
+    // Pause all victims first, so that none reacts to the death of another.
     signal("STOP", victims.iter().map(|victim| &nodes[*victim]));
     victims.iter().for_each(|victim| nodes[*victim].kill());
     sleep(hold).await;
@@ -182,17 +182,17 @@ async fn disk_full_then_kill(world: &World, nodes: &mut [Node], hold: Duration) 
     record(world, "kill one", &[other], killed(nodes, &[other], LONG_DOWNTIME)).await;
 }
 
-/// Takes all the space that the small disk has left.
+/// Keeps the small disk full for `hold`.
 async fn disk_full(nodes: &[Node], hold: Duration) {
     let path = nodes[SMALL_DISK].data().join("ballast");
     let block = vec![0x5a; 64 * 1024];
     let until = Instant::now() + hold;
     let mut file = fs::File::create(&path).expect("a file");
     while Instant::now() < until {
-        // What was purged meanwhile is taken, too.
+        // Also fill any space that the node has freed.
         while file.write_all(&block).is_ok() {}
         sleep(Duration::from_millis(50)).await;
     }
     drop(file);
-    fs::remove_file(&path).expect("the ballast");
+    fs::remove_file(&path).expect("remove the ballast file");
 }

@@ -1,4 +1,5 @@
-//! The end: all faults are over, the nodes must agree and serve, and what was promised must hold.
+//! Final checks after all faults: the nodes must converge and serve, and the history must meet the
+//! guarantees.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +9,13 @@ use crate::history::{Action, Outcome, content};
 use crate::world::{World, key};
 use crate::{linearizable, phantom};
 
-/// From the end of the last fault to agreement.
+/// Time limit for convergence after the last fault.
 const BOUND: Duration = Duration::from_secs(30);
-/// From agreement to the last listener's knowing it.
+/// Time limit, after convergence, for all listeners to receive the latest content.
 const LAST_NEWS: Duration = Duration::from_secs(10);
 
-/// What writes in the third generation's administration is for a node's own machine, until there is
-/// authorisation. These clients stand beyond it.
+/// Checks that admin writes from a non-loopback address are denied. Without authorization, only
+/// localhost may use them.
 pub(crate) async fn refuses_strangers(world: &World) {
     for (method, path) in [
         ("POST", "/nacos/v3/admin/cs/config?groupName=G&dataId=stranger&content=x"),
@@ -22,7 +23,7 @@ pub(crate) async fn refuses_strangers(world: &World) {
         ("DELETE", "/nacos/v3/admin/ns/instance?serviceName=s&ip=1.1.1.1&port=1"),
         ("PUT", "/nacos/v1/ns/operator/switches?entry=push&value=false"),
     ] {
-        let answer = world.clients[0].call(method, path).await.expect("an answer");
+        let answer = world.clients[0].call(method, path).await.expect("a response");
         assert_eq!(answer.status, 403, "{method} {path}: {answer:?}");
     }
 }
@@ -39,7 +40,7 @@ pub(crate) fn write_gaps(world: &World, end: Duration) {
     }
 }
 
-/// Agreement and service within the bound, and every listener at the last content.
+/// Checks that the nodes converge in time and that every listener has the latest content.
 pub(crate) async fn converged(world: &World, nodes: &[Node]) {
     wait_until("all nodes ready", BOUND, async || {
         for node in nodes {
@@ -61,7 +62,7 @@ pub(crate) async fn converged(world: &World, nodes: &[Node]) {
     if states.iter().any(|it| it.state_hash != states[0].state_hash) {
         world.broken(format!("replicas differ: {states:#?}"));
     }
-    wait_until("the last contents at all listeners", LAST_NEWS, async || {
+    wait_until("the latest content on all listeners", LAST_NEWS, async || {
         let beliefs = world.beliefs.lock().clone();
         for belief in beliefs.values() {
             for (number, believed) in &belief.contents {
@@ -81,8 +82,8 @@ pub(crate) async fn converged(world: &World, nodes: &[Node]) {
     acknowledged(world, &stored);
 }
 
-/// No acknowledged write is lost: in the end every key is as its last acknowledged write left it,
-/// or as a write did whose outcome nobody was told.
+/// Checks that no acknowledged write is lost. The final value of each key must come from its last
+/// acknowledged write, or from a write with an unknown outcome.
 fn acknowledged(world: &World, stored: &BTreeMap<usize, Option<String>>) {
     let mut wrong = Vec::new();
     let history = world.history.lock();
@@ -95,14 +96,14 @@ fn acknowledged(world: &World, stored: &BTreeMap<usize, Option<String>>) {
         let perhaps = of_key()
             .any(|it| it.outcome == Outcome::Unknown && it.action != Action::Read && is(it.action));
         if !is(last.action) && !perhaps {
-            wrong.push(format!("lost: {last:?}, now {stored:?}"));
+            wrong.push(format!("acknowledged write lost: {last:?}, now {stored:?}"));
         }
     }
     drop(history);
     wrong.into_iter().for_each(|why| world.broken(why));
 }
 
-/// Registers are linearizable, and nothing was read that nobody wrote.
+/// Checks the history for linearizability and for reads of content that was never written.
 pub(crate) fn history(world: &World) {
     let history = world.history.lock();
     let mut wrong = phantom::check(&history);

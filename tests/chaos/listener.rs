@@ -1,5 +1,5 @@
-//! Listeners: long polls for the lasting keys, asked again for ever, at another node when theirs
-//! does not answer.
+//! Listeners. Each repeats a long poll on the long-lived keys and fails over when its node is
+//! unresponsive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use tokio::time::{sleep, timeout};
 use crate::harness::{Client, Probe, Read, Seed};
 use crate::world::{LASTING, NODES, World, key};
 
-/// Longer than the end of a run waits, so that a listener that was forgotten is not saved by its
-/// next poll.
+/// Long-poll timeout. It exceeds the wait at the end of a run, so that a new poll cannot hide a
+/// missed notification.
 const HOLD: Duration = Duration::from_secs(60);
-/// A real client notices a dead node by its keep-alive; these ask whether it is there.
+/// Interval of the liveness check that stands in for a real client's keep-alive.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The content of each key it follows, as it last read it.
+/// A listener's node, and the content that it last read for each watched key.
 #[derive(Debug, Clone)]
 pub(crate) struct Belief {
     pub(crate) node: usize,
     pub(crate) contents: BTreeMap<usize, Option<String>>,
 }
 
-/// Listens for ever.
+/// Listens until the task is aborted.
 pub(crate) async fn listen(world: Arc<World>, number: usize, seed: u64) {
     let mut seed = Seed::of(seed);
     let followed = 1 + seed.below(LASTING);
@@ -56,7 +56,7 @@ pub(crate) async fn listen(world: Arc<World>, number: usize, seed: u64) {
     }
 }
 
-/// Until the node does not answer.
+/// Resolves when the node stops responding.
 async fn gone(client: &Client) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -67,7 +67,8 @@ async fn gone(client: &Client) {
     }
 }
 
-/// Reads the keys that an answer names; nothing when the node is gone.
+/// Reads the keys named in a long-poll response and returns their number, or `None` if a read
+/// fails.
 async fn news(world: &World, client: &Client, text: &str, belief: &mut Belief) -> Option<u64> {
     let mut count = 0;
     let numbers: Vec<usize> = belief.contents.keys().copied().collect();

@@ -1,6 +1,8 @@
-//! The promises of the simulation over real processes: nodes in network namespaces of their own are
-//! killed, stopped, cut off and filled up while clients write, read and listen (README.md beside
-//! this file). `QUORATE_CHAOS_SECONDS=600` runs longer, `QUORATE_SEED=7` chooses the same faults.
+//! Checks the simulation's invariants against real processes. Nodes in separate network namespaces
+//! are killed, paused, partitioned and starved of disk space while clients write, read and listen.
+//! See README.md in this directory.
+//!
+//! `QUORATE_CHAOS_SECONDS=600` sets the duration, and `QUORATE_SEED=7` repeats a fault sequence.
 
 #![cfg(test)]
 
@@ -24,11 +26,10 @@ mod world;
 use std::process::Command;
 use std::time::Duration;
 
-/// Set in the process that has namespaces of its own.
+/// Environment variable that marks the child process inside the new namespaces.
 const INSIDE: &str = "QUORATE_CHAOS_INSIDE";
 
-/// Runs this test once more inside fresh namespaces, which end with it and take along all that was
-/// made in them.
+/// Re-executes itself in new namespaces, so that everything it creates is removed when it exits.
 #[test]
 #[ignore = "long: a minute of faults"]
 fn promises_hold_over_real_processes() {
@@ -46,11 +47,11 @@ fn promises_hold_over_real_processes() {
         .args(["--nocapture", "--include-ignored", "--exact", "promises_hold_over_real_processes"])
         .env(INSIDE, "1")
         .status()
-        .expect("unshare runs");
-    assert!(status.success(), "the run inside ended with {status}");
+        .expect("run unshare");
+    assert!(status.success(), "the test failed inside the namespaces: {status}");
 }
 
-/// How long faults go on.
+/// Returns the duration of the fault phase.
 fn seconds() -> Duration {
     let seconds = std::env::var("QUORATE_CHAOS_SECONDS").ok();
     Duration::from_secs(seconds.map_or(60, |text| text.parse().expect("a number of seconds")))

@@ -1,13 +1,13 @@
-//! Network namespaces: one for each node, on a bridge that the clients stand on. All of it lives in
-//! namespaces of the test's own and ends with them.
+//! Test network: one namespace per node, joined by a bridge that the clients use. Everything is
+//! nested in the test's own namespaces and removed with them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
 
-/// The clients' side of the bridge.
+/// The clients' address on the bridge.
 const CLIENTS: &str = "10.78.0.254/24";
 
-/// Why there can be no namespaces here.
+/// Returns the reason why network namespaces are unavailable, if they are.
 pub(crate) fn cannot() -> Option<String> {
     for tool in ["unshare", "ip", "iptables", "mount"] {
         if !quiet(&["sh", "-c", &format!("command -v {tool}")]) {
@@ -25,16 +25,16 @@ fn quiet(words: &[&str]) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// Runs a command that must work.
+/// Runs a command and panics if it fails.
 pub(crate) fn run(line: &str) {
     let words: Vec<&str> = line.split_whitespace().collect();
-    let output = Command::new(words[0]).args(&words[1..]).output().expect("it starts");
+    let output = Command::new(words[0]).args(&words[1..]).output().expect("start the command");
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// The bridge, and a namespace for each of so many nodes.
+/// Creates the bridge and one namespace per node.
 pub(crate) fn lay(nodes: usize) {
-    // Names of namespaces are files; these are ours alone.
+    // Namespace names are files under /run. A private mount keeps them off the host.
     run("mount -t tmpfs tmpfs /run");
     run("ip link set lo up");
     run("ip link add bridge type bridge");
@@ -54,12 +54,12 @@ pub(crate) fn ip(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 78, 0, u8::try_from(node + 1).expect("few nodes"))
 }
 
-/// Peer, HTTP and gRPC address of a node.
+/// Returns a node's peer, HTTP and gRPC addresses.
 pub(crate) fn addresses(node: usize) -> [SocketAddr; 3] {
     [7848, 8848, 9848].map(|port| SocketAddr::from((ip(node), port)))
 }
 
-/// What a process of this node is started by.
+/// Returns the command prefix that runs a process in the node's namespace.
 pub(crate) fn wrapper(node: usize) -> Vec<String> {
     ["ip", "netns", "exec", &format!("n{node}")].map(str::to_owned).to_vec()
 }
@@ -68,23 +68,22 @@ fn inside(node: usize, line: &str) {
     run(&format!("ip netns exec n{node} {line}"));
 }
 
-/// What the network does to one node's packets from and to the other nodes; clients are not cut
-/// off.
+/// A fault in the traffic between one node and its peers. Client traffic is unaffected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// None come, none go.
+    /// Drops packets in both directions.
     Both,
-    /// It is heard by nobody.
+    /// Drops outbound packets.
     Mute,
-    /// It hears nobody.
+    /// Drops inbound packets.
     Deaf,
-    /// So many of a hundred are lost: TCP repeats them, later and later.
+    /// Drops this percentage of packets. TCP retransmits them with backoff.
     Lossy(u8),
     /// Connections are reset.
     Reset,
 }
 
-/// Rules that do it.
+/// Adds the iptables rules for a fault.
 pub(crate) fn cut(node: usize, nodes: usize, cut: Cut) {
     for other in (0..nodes).filter(|other| *other != node) {
         let (from, to) = (format!("INPUT -s {}", ip(other)), format!("OUTPUT -d {}", ip(other)));
@@ -102,12 +101,12 @@ pub(crate) fn cut(node: usize, nodes: usize, cut: Cut) {
     }
 }
 
-/// All goes through again.
+/// Removes all of a node's iptables rules.
 pub(crate) fn heal(node: usize) {
     inside(node, "iptables -F");
 }
 
-/// Whether the kernel has what loses some packets and not others.
+/// Returns whether iptables has the `statistic` match, which random packet loss requires.
 pub(crate) fn loses_some() -> bool {
     let rule =
         "iptables -A INPUT -s 10.78.9.9 -m statistic --mode random --probability 0.1 -j DROP";

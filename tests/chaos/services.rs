@@ -1,5 +1,5 @@
-//! Instances: some that last, by beats to any node or by a connection, and some that are registered
-//! and taken back, each at any node. What lasts is on every list, all the time.
+//! Service instance workload. Long-lived instances use heartbeats or a connection and must always
+//! be listed on every node. Short-lived instances register and deregister on random nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,24 +13,24 @@ use crate::harness::{Client, GrpcClient, Seed, wait_until};
 use crate::net;
 use crate::world::{NODES, World};
 
-/// How often an instance says that it is there.
+/// Heartbeat interval of an instance.
 const BEAT: Duration = Duration::from_secs(5);
-/// For an answer of a node that may be stopped.
+/// Timeout for a request to a node, which may be paused.
 const PATIENCE: Duration = Duration::from_secs(3);
 const BACK_OFF: Duration = Duration::from_millis(50);
-/// For a registration to reach all nodes and their files: longer than any fault.
+/// Time for a registration to be replicated and persisted on all nodes. Longer than any fault.
 const SPREAD: Duration = Duration::from_secs(15);
-/// Longer than instances stay without beats: what was taken back less than a second before all nodes
-/// were killed is in no file.
+/// Longer than the heartbeat expiry. A deregistration less than a second before all nodes are
+/// killed is not persisted, so that instance must expire instead.
 const BOUND: Duration = Duration::from_secs(60);
 
 const LASTING: &str = "lasting";
 const PASSING: &str = "passing";
 
-/// What clients were told.
+/// The registrations that nodes acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Services {
-    /// Ports of the instances that are there for good, and since when.
+    /// Registration time of each long-lived instance, by port.
     lasting: BTreeMap<u64, Instant>,
     next: u64,
 }
@@ -39,7 +39,7 @@ fn path(service: &str, port: u64) -> String {
     format!("/nacos/v1/ns/instance?serviceName={service}&ip=10.9.9.9&port={port}")
 }
 
-/// Asks any nodes until one says yes.
+/// Retries a request on random nodes until it succeeds.
 async fn insist(world: &World, seed: &mut Seed, method: &str, path: &str) {
     loop {
         let client = &world.clients[seed.below(NODES)];
@@ -55,7 +55,7 @@ fn lasts(world: &World, port: u64) {
     world.services.lock().lasting.entry(port).or_insert_with(Instant::now);
 }
 
-/// An instance that lives by beats, each to any node.
+/// Keeps an instance registered by sending each heartbeat to a random node.
 pub(crate) async fn beat(world: Arc<World>, port: u64, seed: u64) {
     let mut seed = Seed::of(seed);
     let beats = path(LASTING, port).replace("instance?", "instance/beat?");
@@ -77,7 +77,8 @@ pub(crate) async fn beat(world: Arc<World>, port: u64, seed: u64) {
     }
 }
 
-/// An instance whose client is connected, to another node when its own does not answer.
+/// Keeps an instance registered through a gRPC connection, and reconnects when the node is
+/// unresponsive.
 pub(crate) async fn stay(world: Arc<World>, port: u64, seed: u64) {
     let mut seed = Seed::of(seed);
     let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": LASTING,
@@ -94,7 +95,8 @@ pub(crate) async fn stay(world: Arc<World>, port: u64, seed: u64) {
             continue;
         };
         lasts(&world, port);
-        // Another connection, which the library opens by itself, is not registered.
+        // If the library reconnects on its own, the new connection is unregistered and this check
+        // fails.
         let nothing = json!({});
         while let Ok(Ok(answer)) =
             timeout(PATIENCE, client.ask("HealthCheckRequest", &nothing)).await
@@ -105,7 +107,7 @@ pub(crate) async fn stay(world: Arc<World>, port: u64, seed: u64) {
     }
 }
 
-/// Instances that are registered and taken back, one after the other.
+/// Registers and deregisters short-lived instances, one at a time.
 pub(crate) async fn pass(world: Arc<World>, seed: u64) {
     let mut seed = Seed::of(seed);
     while !world.is_over() {
@@ -128,7 +130,7 @@ async fn listed(client: &Client, service: &str) -> Option<Vec<u64>> {
     Some(list["hosts"].as_array()?.iter().filter_map(|host| host["port"].as_u64()).collect())
 }
 
-/// Looks at the lists of a node, whenever it says that it is ready.
+/// Repeatedly checks that the node lists all long-lived instances whenever it is ready.
 pub(crate) async fn look(world: Arc<World>, node: usize) {
     let client = world.clients[node].clone();
     loop {
@@ -149,7 +151,7 @@ pub(crate) async fn look(world: Arc<World>, node: usize) {
     }
 }
 
-/// In the end all nodes list what lasts, and nothing of what was taken back.
+/// Waits until all nodes list the long-lived instances and no deregistered ones.
 pub(crate) async fn converged(world: &World) {
     let lasting: Vec<u64> = world.services.lock().lasting.keys().copied().collect();
     wait_until("the same instances on all nodes", BOUND, async || {

@@ -1,4 +1,4 @@
-//! One run: nodes, clients, faults; then peace, and the judgement.
+//! One chaos run: starts the nodes and clients, injects faults, then runs the final checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,30 +17,30 @@ pub(crate) const NODES: usize = 3;
 const WRITERS: usize = 6;
 const READERS: usize = 3;
 const LISTENERS: usize = 12;
-/// Instances that live by beats, and as many that live by connections.
+/// Number of long-lived instances of each type: heartbeat-based and connection-based.
 const INSTANCES: u64 = 5;
-/// Keys that are written from the beginning to the end; the others take turns.
+/// Number of keys that are written throughout the run. The other keys rotate.
 pub(crate) const LASTING: usize = 4;
-/// Keys in use at one time.
+/// Number of keys in use at a time.
 pub(crate) const KEYS_AT_ONCE: usize = 12;
-/// So that the history of one key stays short enough to be searched.
+/// Key rotation interval. It keeps each key's history short enough for the linearizability search.
 const TURN: Duration = Duration::from_secs(4);
-/// The node whose disk is small, and how small it is.
+/// The node with the small disk, and the size of that disk.
 pub(crate) const SMALL_DISK: usize = 2;
 const SMALL_DISK_BYTES: &str = "96m";
-/// The least that must go on, each second: a run in which nothing happens proves nothing.
+/// Minimum rates per second. They prevent a run from passing because almost nothing happened.
 const LEAST_WRITES: u64 = 10;
 const LEAST_READS: u64 = 10;
 const LEAST_NEWS: u64 = 2;
 const LEAST_LISTS: u64 = 2;
-/// Writes come at least so often while nothing is in their way.
+/// Writes count as recovered when the last one is more recent than this.
 const FLOWING: Duration = Duration::from_millis(200);
 
-/// What all clients share.
+/// State shared by all clients.
 pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) history: Mutex<History>,
-    /// What each listener believes of each key it follows.
+    /// The content that each listener last read for its keys.
     pub(crate) beliefs: Mutex<BTreeMap<usize, listener::Belief>>,
     pub(crate) services: Mutex<services::Services>,
     pub(crate) wrong: Mutex<Vec<String>>,
@@ -50,29 +50,29 @@ pub(crate) struct World {
     pub(crate) unknown: AtomicU64,
     pub(crate) reads: AtomicU64,
     pub(crate) news: AtomicU64,
-    /// Lists of instances that were looked at, and instances that were taken back.
+    /// Number of instance lists checked. The next field counts deregistered instances.
     pub(crate) lists: AtomicU64,
     pub(crate) passed: AtomicU64,
     pub(crate) gap: Mutex<Gap>,
     pub(crate) timeline: Mutex<Timeline>,
-    /// The longest time without an acknowledged write after each death of a leader.
+    /// The longest time without an acknowledged write after each leader kill.
     pub(crate) outages: Mutex<Vec<Duration>>,
     begun: Instant,
 }
 
-/// How long no write was acknowledged.
+/// Tracks the time between acknowledged writes.
 pub(crate) struct Gap {
-    /// When one was last.
+    /// Time of the last acknowledged write.
     last: Instant,
     longest: Duration,
-    /// When a leader died last,
+    /// Time of the last leader kill.
     death: Instant,
-    /// and the longest time without one since then.
+    /// Longest gap since the last leader kill.
     lately: Duration,
 }
 
 impl World {
-    /// The number of a key that is in use now.
+    /// Returns the index of a random key that is currently in use.
     pub(crate) fn key(&self, seed: &mut Seed) -> usize {
         let turn = usize::try_from(self.begun.elapsed().as_secs() / TURN.as_secs()).expect("short");
         let at = seed.below(KEYS_AT_ONCE);
@@ -95,7 +95,7 @@ impl World {
     }
 
     pub(crate) fn broken(&self, why: String) {
-        println!("BROKEN {why}");
+        println!("VIOLATION {why}");
         self.wrong.lock().push(why);
     }
 
@@ -108,15 +108,16 @@ impl World {
         gap.last = Instant::now();
     }
 
-    /// A leader dies now. What the fault before has cost until now is not counted as its.
+    /// Starts measuring the outage from a leader kill. A gap left by the previous fault does not
+    /// count.
     pub(crate) fn begin_outage(&self) {
         let mut gap = self.gap.lock();
         (gap.death, gap.lately) = (Instant::now(), Duration::ZERO);
     }
 
-    /// The longest time without one since then, once they come again.
+    /// Waits for writes to resume and returns the longest gap since the leader kill.
     pub(crate) async fn end_outage(&self) -> Duration {
-        wait_until("writes again", READY, async || {
+        wait_until("writes to resume", READY, async || {
             (self.gap.lock().last.elapsed() < FLOWING).then_some(())
         })
         .await;
@@ -130,7 +131,7 @@ pub(crate) fn key(number: usize) -> Key {
     Key::new(format!("key-{number}"))
 }
 
-/// Runs faults for so long, then judges.
+/// Injects faults for `length`, then checks the invariants.
 pub(crate) fn run(length: Duration) {
     net::lay(NODES);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -206,7 +207,7 @@ async fn go(length: Duration) {
     report(&world, &done, lasted);
     judge::history(&world);
     let wrong = world.wrong.lock();
-    assert!(wrong.is_empty(), "{} broken promises, the first: {}", wrong.len(), wrong[0]);
+    assert!(wrong.is_empty(), "{} invariant violations, the first: {}", wrong.len(), wrong[0]);
     drop(nodes);
     drop(home);
 }
@@ -239,17 +240,16 @@ async fn start(secret: &str) -> Vec<Node> {
     nodes
 }
 
-/// Says what went on, and fails when too little did.
+/// Prints the run's statistics and reports a violation if there was too little activity.
 fn report(world: &World, done: &BTreeMap<&'static str, u32>, seconds: u64) {
     let count = |of: &AtomicU64| of.load(Ordering::Relaxed);
     let (writes, reads, news) = (count(&world.writes), count(&world.reads), count(&world.news));
     let lists = count(&world.lists);
     let faults: Vec<_> = done.iter().map(|(name, times)| format!("{name} {times}")).collect();
     println!(
-        "chaos: {seconds} s, {writes} writes acknowledged, {} refused, {} unknown, {reads} \
-         linearizable reads, {news} changes heard, {} instances came and went, {lists} lists \
-         looked at; longest time without an acknowledged write \
-         {:.1} s; faults: {}",
+        "chaos: {seconds} s, {writes} writes acknowledged, {} rejected, {} unknown, {reads} \
+         linearizable reads, {news} change notifications, {} instances deregistered, {lists} \
+         instance lists checked; longest time without an acknowledged write {:.1} s; faults: {}",
         count(&world.refused),
         count(&world.unknown),
         count(&world.passed),
@@ -258,15 +258,17 @@ fn report(world: &World, done: &BTreeMap<&'static str, u32>, seconds: u64) {
     );
     let mut outages = world.outages.lock().clone();
     outages.sort_unstable();
-    println!("without an acknowledged write after a leader's death: {outages:.1?}");
+    println!("write outage after each leader kill: {outages:.1?}");
     for (what, number, least) in [
         ("writes", writes, LEAST_WRITES),
         ("reads", reads, LEAST_READS),
-        ("changes heard", news, LEAST_NEWS),
+        ("change notifications", news, LEAST_NEWS),
         ("lists", lists, LEAST_LISTS),
     ] {
         if number < least * seconds {
-            world.broken(format!("only {number} {what} in {seconds} s: nothing was tested"));
+            world.broken(format!(
+                "only {number} {what} in {seconds} s: too few for a meaningful test"
+            ));
         }
     }
 }

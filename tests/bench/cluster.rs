@@ -1,4 +1,4 @@
-//! A system under load: one to three server processes, and what they have used together.
+//! A system under test: one to three server processes and their combined resource usage.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::{control, etcd, http, nodes, rnacos, wait};
 
 /// A key that only the readiness checks write.
 const PROBE_KEY: u64 = 99_999_999;
-/// How long a system may take until all its nodes acknowledge a write.
+/// Time limit for all nodes of a new cluster to acknowledge a write.
 const FORMATION: Duration = Duration::from_secs(60);
 
 /// Nacos serves gRPC at its HTTP port plus this offset.
@@ -25,17 +25,17 @@ const NACOS_GRPC_PORT_OFFSET: u16 = 1000;
 /// The systems that can be measured.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// What this is all about; `QUORATE_BIN` names another binary than the one built beside.
+    /// Quorate, as built by cargo or at the path in `QUORATE_BIN`.
     Quorate,
-    /// `etcd` on the path, or what `ETCD_BIN` names.
+    /// etcd, from `PATH` or at the path in `ETCD_BIN`.
     Etcd,
-    /// What `RNACOS_BIN` names.
+    /// r-nacos, at the path in `RNACOS_BIN`.
     Rnacos,
     /// The running Nacos server at the address given by `--nacos`.
     Nacos,
-    /// The bare hyper server.
+    /// Baseline: a minimal hyper server.
     Echo,
-    /// Nothing but one `send` for each held poll.
+    /// Baseline: one `send` call per held long poll.
     Sends,
 }
 
@@ -51,12 +51,13 @@ impl Kind {
         }
     }
 
-    /// Whether it is this program itself: one process, which chooses its port and stores nothing.
+    /// Returns whether this is a built-in baseline: one stateless process that chooses its own
+    /// port.
     pub(crate) const fn is_bare(self) -> bool {
         matches!(self, Self::Echo | Self::Sends)
     }
 
-    /// The counter of fsyncs of the write-ahead log, in the metrics of each node.
+    /// Returns the name of the metric that counts write-ahead log fsyncs.
     const fn fsync_metric(self) -> Option<&'static str> {
         match self {
             Self::Quorate => Some("quorate_log_fsyncs_total"),
@@ -66,10 +67,10 @@ impl Kind {
     }
 }
 
-/// Running nodes of one system, with their data; all go away when it is dropped.
+/// The running nodes of one system. Dropping it kills them and removes their data.
 pub(crate) struct Cluster {
     pub(crate) kind: Kind,
-    /// Where clients connect: HTTP, for etcd HTTP/2.
+    /// Client addresses: HTTP, or gRPC for etcd.
     pub(crate) addresses: Vec<SocketAddr>,
     launches: Vec<Launch>,
     servers: Vec<Server>,
@@ -80,7 +81,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes over empty directories and waits until each acknowledges writes.
+    /// Starts `count` nodes with empty data directories and waits until each acknowledges a write.
     pub(crate) fn form(kind: Kind, count: usize, options: &Options) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(kind, count, options)?;
         cluster.spawn_all()?;
@@ -112,8 +113,8 @@ impl Cluster {
         Ok(Self { kind, addresses, launches, servers: Vec::new(), external_pid, directory })
     }
 
-    /// Starts all nodes and returns at once, but for r-nacos, whose nodes join a running first one,
-    /// and for a bare one, which chooses its port.
+    /// Starts all nodes without waiting for readiness. It waits only for r-nacos nodes, which join
+    /// a running first node, and for a baseline server to report its port.
     pub(crate) fn spawn_all(&mut self) -> anyhow::Result<()> {
         for (index, launch) in self.launches.iter().enumerate() {
             self.servers.push(Server::spawn(launch)?);
@@ -124,7 +125,7 @@ impl Cluster {
         }
         if self.kind.is_bare() && self.addresses.is_empty() {
             let log = &self.launches.first().context("one bare server")?.log;
-            let address = wait::until("the bare server's address", FORMATION, || {
+            let address = wait::until("the baseline server's address", FORMATION, || {
                 let text = std::fs::read_to_string(log)?;
                 Ok(text.lines().next().and_then(|line| line.parse().ok()))
             })?;
@@ -148,7 +149,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// One write on a connection of its own; whether it was acknowledged.
+    /// Writes one key on a new connection. Returns whether the write was acknowledged.
     pub(crate) fn write(&self, address: SocketAddr, key: u64, content: &str) -> bool {
         match self.kind {
             Kind::Etcd => etcd::put_once(address, &data_id(key), content).is_ok(),
@@ -159,7 +160,7 @@ impl Cluster {
         }
     }
 
-    /// One read on a connection of its own; the content, or `None` when there is none.
+    /// Reads one key on a new connection. Returns `None` if it does not exist.
     pub(crate) fn read(&self, address: SocketAddr, key: u64) -> anyhow::Result<Option<String>> {
         if self.kind == Kind::Etcd {
             return etcd::get_once(address, &data_id(key));
@@ -167,28 +168,28 @@ impl Cluster {
         read(address, key)
     }
 
-    /// Ends one node: as an operator does, or as a power cut does.
+    /// Stops one node with SIGTERM if `is_planned`, otherwise with SIGKILL.
     pub(crate) fn end(&mut self, node: usize, is_planned: bool) -> anyhow::Result<()> {
         ensure!(node < self.servers.len(), "no such node");
         let server = self.servers.remove(node);
         if is_planned { server.terminate() } else { server.kill() }
     }
 
-    /// Starts the node that [`Cluster::end`] ended.
+    /// Restarts a node that was stopped with [`Cluster::end`].
     pub(crate) fn start_again(&mut self, node: usize) -> anyhow::Result<()> {
         let launch = self.launches.get(node).context("no such node")?;
         self.servers.insert(node, Server::spawn(launch)?);
         Ok(())
     }
 
-    /// Fails with the end of its log when a server has ended by itself.
+    /// Fails with the last lines of its log if a server has exited.
     pub(crate) fn all_alive(&mut self) -> anyhow::Result<()> {
         for (server, launch) in self.servers.iter_mut().zip(&self.launches) {
             if let Some(status) = server.ended()? {
                 let log = std::fs::read_to_string(&launch.log).unwrap_or_default();
                 let mut tail: Vec<&str> = log.lines().rev().take(5).collect();
                 tail.reverse();
-                bail!("{} ended with {status}: {}", self.kind.name(), tail.join("\n"));
+                bail!("{} exited with {status}: {}", self.kind.name(), tail.join("\n"));
             }
         }
         Ok(())
@@ -198,7 +199,7 @@ impl Cluster {
         self.addresses.get(index).copied().context("no such node")
     }
 
-    /// Where clients of gRPC connect.
+    /// Returns a node's gRPC address.
     pub(crate) fn grpc_address(&self, index: usize) -> anyhow::Result<SocketAddr> {
         if self.kind == Kind::Nacos {
             let http = self.address(index)?;
@@ -215,7 +216,7 @@ impl Cluster {
         Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, port.parse()?)))
     }
 
-    /// Where a node of Quorate keeps its data.
+    /// Returns a Quorate node's data directory.
     pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
         self.directory.path().join(format!("node-{node}"))
     }
@@ -233,7 +234,7 @@ impl Cluster {
         self.pids().next().map_or(Ok(Duration::ZERO), process::cpu_time)
     }
 
-    /// Counters of all nodes together since they started, and their memory now.
+    /// Returns the cumulative counters and current memory usage, summed over all nodes.
     pub(crate) fn spent(&self) -> anyhow::Result<Spent> {
         let mut total = Spent::default();
         for pid in self.pids() {
@@ -247,12 +248,12 @@ impl Cluster {
         Ok(total)
     }
 
-    /// Ends all nodes without a warning.
+    /// Kills all nodes with SIGKILL.
     pub(crate) fn kill_all(&mut self) -> anyhow::Result<()> {
         self.servers.drain(..).try_for_each(Server::kill)
     }
 
-    /// Ends all nodes in order, one after the other.
+    /// Stops all nodes with SIGTERM, one at a time.
     pub(crate) fn terminate_all(&mut self) -> anyhow::Result<()> {
         self.servers.drain(..).try_for_each(Server::terminate)
     }
@@ -263,7 +264,7 @@ fn read(address: SocketAddr, key: u64) -> anyhow::Result<Option<String>> {
     match control::exchange(address, &request, Duration::from_secs(5))? {
         (200, content) => Ok(Some(content)),
         (404, _) => Ok(None),
-        (status, text) => bail!("a read was answered {status}: {text}"),
+        (status, text) => bail!("read returned HTTP {status}: {text}"),
     }
 }
 
@@ -276,7 +277,7 @@ fn bare_launch(kind: Kind, directory: &Path) -> anyhow::Result<Launch> {
     })
 }
 
-/// Ports of this address that nobody uses at the moment, no two the same.
+/// Returns `count` distinct ports that are currently free on `address`.
 pub(crate) fn free_ports(address: Ipv4Addr, count: usize) -> anyhow::Result<Vec<u16>> {
     let mut held = Vec::new();
     for _ in 0..count {
@@ -285,8 +286,8 @@ pub(crate) fn free_ports(address: Ipv4Addr, count: usize) -> anyhow::Result<Vec<
     held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
-/// A loopback address of its own for each node, so that ports found free stay free: outgoing
-/// connections take theirs on 127.0.0.1.
+/// Returns a separate loopback address for each node. Its free ports stay free, because outgoing
+/// connections use ephemeral ports on 127.0.0.1.
 pub(crate) fn own_address(node: usize) -> Ipv4Addr {
     let [.., high, low] = std::process::id().to_be_bytes();
     let node = u8::try_from(node).unwrap_or(u8::MAX);

@@ -1,4 +1,4 @@
-//! Single blocking requests beside the load: readiness, metrics, the first read after a start.
+//! One-off blocking requests outside the measured load: readiness checks, metrics and first reads.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -8,10 +8,10 @@ use anyhow::bail;
 
 use crate::http::{self, scan};
 
-/// Status and body of one request on a connection of its own.
+/// Sends one request on a new connection and returns the status and body.
 ///
 /// # Errors
-/// When the server does not listen, or does not answer within `patience`.
+/// Fails if the server is not listening or does not respond within `patience`.
 pub(crate) fn exchange(
     address: SocketAddr,
     request: &[u8],
@@ -38,14 +38,14 @@ pub(crate) fn exchange(
     }
 }
 
-/// Whether a publish at this node was acknowledged.
+/// Publishes a config and returns whether the node acknowledged it.
 pub(crate) fn publish(address: SocketAddr, data_id: &str, content: &str) -> bool {
     let request = http::publish(address, data_id, content);
     let answer = exchange(address, &request, Duration::from_secs(5));
     answer.is_ok_and(|(status, body)| status == 200 && body == "true")
 }
 
-/// The sum of a metric over its label sets; `None` when the node does not have it.
+/// Returns the sum of a metric over its label sets, or `None` if the node does not report it.
 pub(crate) fn metric(address: SocketAddr, name: &str) -> Option<f64> {
     let request = http::get(address, "/metrics");
     let (_, text) = exchange(address, &request, Duration::from_secs(5)).ok()?;

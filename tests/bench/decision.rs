@@ -1,6 +1,7 @@
-//! What it takes to decide whether somebody may do something: the server's own rules, without a server.
+//! Microbenchmark of one authorization decision. Uses the server's policy code without running a
+//! server.
 
-#![allow(dead_code, unused_imports, reason = "the server uses all of its rules")]
+#![allow(dead_code, unused_imports, reason = "the benchmark uses only part of the policy module")]
 
 #[path = "../../crates/server/src/text/pattern.rs"]
 pub(crate) mod pattern;
@@ -13,10 +14,10 @@ use std::time::Instant;
 use self::rules::{Action, Kind, Place, Rights};
 use crate::report::{Table, at_most};
 
-/// Nanoseconds.
+/// Target for one decision, in nanoseconds.
 const CEILING: f64 = 1000.0;
 const DECISIONS: u32 = 1_000_000;
-/// Namespaces and groups of the largest: a permission for each group of each.
+/// Size of the largest permission set, which has one permission per group in each namespace.
 const NAMESPACES: usize = 1000;
 const GROUPS: usize = 100;
 
@@ -26,7 +27,7 @@ fn rights(permissions: impl Iterator<Item = String>) -> Rights {
     rights
 }
 
-/// Nanoseconds of one decision.
+/// Returns the mean time of one decision, in nanoseconds.
 fn measure(rights: &Rights, place: Place<'_>) -> f64 {
     let begun = Instant::now();
     for _ in 0..DECISIONS {
@@ -35,7 +36,7 @@ fn measure(rights: &Rights, place: Place<'_>) -> f64 {
     begun.elapsed().as_secs_f64() * 1e9 / f64::from(DECISIONS)
 }
 
-/// Prints what decisions take for who has few permissions, and for who has many.
+/// Prints the decision time for small and large permission sets.
 pub(crate) fn run() {
     let one = rights(std::iter::once("n-7:g-7:config/app-*".to_owned()));
     let all = (0..NAMESPACES * GROUPS)
@@ -43,14 +44,14 @@ pub(crate) fn run() {
     let all = rights(all);
     let stars = rights((0..GROUPS).map(|at| format!("n-7:g-{at}*:config/app-*")));
     let place = |name| Place { namespace: "n-7", group: "g-7", kind: Kind::Config, name };
-    let mut table = Table::new(&["permissions of the caller", "may, ns", "may not, ns"]);
+    let mut table = Table::new(&["permissions of the caller", "allowed, ns", "denied, ns"]);
     for (name, rights) in [
         ("1", &one),
-        ("100 000, of 1000 namespaces", &all),
-        ("100 patterns of groups in one namespace", &stars),
+        ("100,000 in 1,000 namespaces", &all),
+        ("100 group patterns in one namespace", &stars),
     ] {
         let of = |name| at_most(measure(rights, place(name)), 0, Some(CEILING));
         table.row(vec![name.to_owned(), of("app-orders.yaml"), of("other.yaml")]);
     }
-    table.print("one decision about one key");
+    table.print("authorization: one decision for one key");
 }

@@ -1,5 +1,5 @@
-//! The bare hyper baseline: HTTP/1.1, two workers, one fixed answer with the headers of a read. Polls are held
-//! until anything is published, and all of them are answered alike.
+//! Baseline: a minimal hyper server with HTTP/1.1, two workers and a fixed response with the
+//! headers of a config read. It holds long polls until any publish, then completes them all.
 
 use std::convert::Infallible;
 use std::io::Write as _;
@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Bytes of the answer; the same as the values that the reads return.
+/// Default response size. Equal to the size of the values in the read benchmarks.
 pub(crate) const BODY_BYTES: usize = 128;
 
 /// The headers of a config read, with values of the usual length.
@@ -32,7 +32,7 @@ const HEADERS: [(&str, &str); 8] = [
     ("content-type", "text/plain;charset=UTF-8"),
 ];
 
-/// Serves until killed; the first line on standard output is the address.
+/// Serves until killed. Prints the listen address as the first line of stdout.
 pub(crate) fn serve() -> anyhow::Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -57,21 +57,22 @@ async fn accept() -> anyhow::Result<()> {
         let publishes = publishes.clone();
         connections.spawn(async move {
             let service = service_fn(|request| answer(request, &publishes));
-            // A connection that breaks is the client's business.
+            // The client reports connection errors.
             drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
         });
         while connections.try_join_next().is_some() {}
     }
 }
 
-/// `GET /3000` is answered with 3000 bytes, a publish with `true`, anything else with [`BODY_BYTES`].
+/// Responds to `GET /3000` with 3000 bytes, to a publish with `true`, and otherwise with
+/// [`BODY_BYTES`] bytes.
 async fn answer(
     request: Request<Incoming>,
     publishes: &watch::Sender<u64>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::POST {
         if request.uri().path().ends_with("/listener") {
-            // An error means that the process ends.
+            // An error means that the process is exiting.
             drop(publishes.subscribe().changed().await);
         } else {
             publishes.send_modify(|count| *count += 1);

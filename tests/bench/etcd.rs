@@ -1,5 +1,5 @@
-//! How etcd is started and loaded: `KV/Put` and `KV/Range` over gRPC, on HTTP/2 connections that
-//! the clients of one thread share, one for each node.
+//! Launches etcd and sends it `KV/Put` and `KV/Range` requests over gRPC. The clients of a thread
+//! share one HTTP/2 connection per node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::http::{data_id, value};
 use crate::load::{Client, Fleet, Pick};
 use crate::process::Launch;
 
-/// The parts of etcd's messages that are used here, by their field numbers.
+/// The subset of etcd's protobuf messages that the benchmark uses.
 mod message {
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct PutRequest {
@@ -63,19 +63,19 @@ mod message {
     }
 }
 
-/// The binary: `ETCD_BIN`, else `etcd` on the path.
+/// Returns `ETCD_BIN` if it is set, otherwise `etcd`.
 pub(crate) fn program() -> std::ffi::OsString {
     std::env::var_os("ETCD_BIN").unwrap_or_else(|| "etcd".into())
 }
 
-/// One launch for each member; all with the settings etcd comes with.
+/// Returns the client addresses and launch commands of all members, with etcd's default tuning.
 pub(crate) fn launches(
     count: usize,
     directory: &Path,
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
     let mut members = Vec::new();
     for member in 0..count {
-        // Away from the addresses of Quorate's nodes.
+        // Avoid the addresses of the Quorate nodes.
         let address = own_address(member + 8);
         let ports = free_ports(address, 2)?;
         let at = |index: usize| Some(SocketAddr::new(IpAddr::V4(address), *ports.get(index)?));
@@ -111,8 +111,8 @@ pub(crate) fn launches(
     Ok((members.into_iter().map(|(client, _)| client).collect(), launches))
 }
 
-/// An HTTP/2 connection as tonic wants it: without tonic's own channel, whose queue and extra task
-/// cost the load generator more than the call itself.
+/// Adapts a hyper HTTP/2 connection for tonic. The queue and extra task of tonic's own channel
+/// would cost the load generator more than the call itself.
 #[derive(Clone)]
 struct Lane(http2::SendRequest<tonic::body::Body>);
 
@@ -130,18 +130,18 @@ impl tonic::codegen::Service<Request<tonic::body::Body>> for Lane {
     }
 }
 
-/// The calls of one client.
+/// A client for etcd's KV service.
 #[derive(Clone)]
 struct Kv(Grpc<Lane>);
 
 impl Kv {
-    /// Connects; the connection's own task goes into `drivers`.
+    /// Connects and spawns the connection task in `drivers`.
     async fn connect(address: SocketAddr, drivers: &mut JoinSet<()>) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (sender, connection) = handshake.await?;
-        // How the connection ends shows in the calls.
+        // Connection errors surface in the calls.
         drivers.spawn(async move { drop(connection.await) });
         let origin: Uri = format!("http://{address}").parse()?;
         Ok(Self(Grpc::with_origin(Lane(sender), origin)))
@@ -154,7 +154,7 @@ impl Kv {
         self.0.ready().await?;
         let answer = self.0.unary(tonic::Request::new(message), path, codec).await?;
         let revision = answer.into_inner().header.map_or(0, |header| header.revision);
-        anyhow::ensure!(revision > 0, "a put without a revision");
+        anyhow::ensure!(revision > 0, "the put response has no revision");
         Ok(())
     }
 
@@ -175,7 +175,7 @@ fn once<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     runtime.block_on(async { tokio::time::timeout(patience, work).await? })
 }
 
-/// One put on a connection of its own.
+/// Writes one key on a new connection.
 pub(crate) fn put_once(address: SocketAddr, key: &str, content: &str) -> anyhow::Result<()> {
     once(async {
         let mut drivers = JoinSet::new();
@@ -184,7 +184,7 @@ pub(crate) fn put_once(address: SocketAddr, key: &str, content: &str) -> anyhow:
     })
 }
 
-/// One (linearizable) read on a connection of its own.
+/// Performs one linearizable read on a new connection.
 pub(crate) fn get_once(address: SocketAddr, key: &str) -> anyhow::Result<Option<String>> {
     once(async {
         let mut drivers = JoinSet::new();
@@ -192,7 +192,7 @@ pub(crate) fn get_once(address: SocketAddr, key: &str) -> anyhow::Result<Option<
     })
 }
 
-/// Clients that put over all members.
+/// Clients that send puts, spread over all members.
 pub(crate) struct PutFleet {
     pub(crate) members: Vec<SocketAddr>,
     pub(crate) keys: u64,

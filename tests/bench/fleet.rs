@@ -1,4 +1,4 @@
-//! Clients that publish or read over HTTP, for each system that speaks the paths of Nacos.
+//! HTTP clients that publish or read configs on any system with the Nacos API.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use crate::http::{Connection, Template};
 use crate::load::{Client, Fleet, Pick};
 
-/// What the clients of a fleet do.
+/// The operation that the clients perform.
 #[derive(Clone, Copy)]
 pub(crate) enum Work {
     /// Publish a new value of this many bytes.
@@ -22,11 +22,11 @@ pub(crate) struct HttpFleet {
     pub(crate) nodes: Vec<SocketAddr>,
     pub(crate) keys: u64,
     pub(crate) work: Work,
-    /// Who reads; empty: nobody says.
+    /// Access token for reads. Empty for anonymous requests.
     pub(crate) token: String,
 }
 
-/// One keep-alive connection with one request under way at a time.
+/// One keep-alive connection with one request in flight at a time.
 pub(crate) struct HttpClient {
     connection: Connection,
     template: Template,
@@ -68,7 +68,7 @@ impl Client for HttpClient {
             Work::Publish(_) => body == b"true",
             Work::Get(size) => answer.length == size,
         };
-        ensure!(answer.status == 200 && expected, "answered {}", answer.status);
+        ensure!(answer.status == 200 && expected, "unexpected response (HTTP {})", answer.status);
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! Reads from one node of three, beside the bare hyper server and r-nacos.
+//! The `get` scenario: reads from one of three nodes, compared with a minimal hyper server and
+//! r-nacos.
 
 use anyhow::Context as _;
 use tokio::task::JoinSet;
@@ -13,12 +14,12 @@ use crate::options::Options;
 use crate::publish::{add_rows, by_turns, form};
 use crate::report::{self, LOAD_HEADER, Table};
 
-/// Connections of both loops.
+/// Number of connections in both closed-loop and open-loop mode.
 const CLIENTS: usize = 64;
-/// The least part of the echo server's rate.
+/// Target throughput, as a fraction of the echo server's.
 const ECHO_FLOOR: f64 = 0.8;
 
-/// Writes the keys, then reads them by turns from the first node of each system.
+/// Writes the keys, then reads them from the first node of each system in turn.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut clusters = form(&[Kind::Quorate, Kind::Rnacos], 3, options);
     clusters.extend(form(&[Kind::Echo], 1, options));
@@ -43,16 +44,18 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             compare_cpu(&medians);
         }
     }
-    table.print("get: 128 B from one node of three; CPU and RSS of all nodes together");
+    table.print("get: 128 B from one of three nodes; total CPU and RSS of all nodes");
     Ok(())
 }
 
-/// Server CPU must be below r-nacos's.
+/// Prints whether Quorate uses less CPU per read than r-nacos.
 fn compare_cpu(medians: &[(Kind, Figures)]) {
     let of = |wanted| medians.iter().find(|(kind, _)| *kind == wanted).map(|(_, figures)| figures);
     let (Some(ours), Some(theirs)) = (of(Kind::Quorate), of(Kind::Rnacos)) else { return };
     let verdict = report::at_most(ours.cpu_per_1000, 4, Some(theirs.cpu_per_1000));
-    report::progress(&format!("server CPU s per 1000 gets beside r-nacos: {verdict}"));
+    report::progress(&format!(
+        "server CPU seconds per 1000 reads, compared with r-nacos: {verdict}"
+    ));
 }
 
 fn measure(cluster: &Cluster, rate: Option<u32>, options: &Options) -> anyhow::Result<Window> {
@@ -88,7 +91,11 @@ pub(crate) fn fill(
                     connection.send(template.fill(key, key)).await?;
                     let (answer, body) = connection.receive().await?;
                     let text = String::from_utf8_lossy(body).into_owned();
-                    anyhow::ensure!(body == b"true", "publish answered {}: {text}", answer.status);
+                    anyhow::ensure!(
+                        body == b"true",
+                        "publish returned HTTP {}: {text}",
+                        answer.status
+                    );
                     key += CLIENTS as u64;
                 }
                 Ok(())

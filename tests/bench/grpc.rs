@@ -1,5 +1,5 @@
-//! gRPC: reads and publishes, what a listener costs, how fast a change reaches many, and what their
-//! health checks cost. Beside r-nacos, which speaks the same.
+//! The `grpc` scenario: read and publish throughput, push latency to many listeners, and the memory
+//! and CPU cost of idle listeners, compared with r-nacos.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,30 +25,30 @@ use crate::{get, wait};
 mod client;
 mod lane;
 
-/// Bytes of a value.
+/// Value size in bytes.
 pub(crate) const SIZE: usize = 128;
 const CLIENTS: [usize; 3] = [16, 64, 256];
 const KINDS: [Kind; 2] = [Kind::Quorate, Kind::Rnacos];
 const GET_FLOOR: f64 = 1.5;
 const PUBLISH_FLOOR: f64 = 2.0;
 
-/// Listeners of one key in the fan-out, and publishes to it.
+/// Numbers of listeners and publishes in the fan-out measurement.
 const HEARERS: usize = 1000;
 const PUBLISHES: u64 = 10;
-/// What is published begins with.
+/// Prefix of the published content.
 const NEWS: &str = "content-";
 const TIME_CEILING: f64 = 0.5;
 const CPU_CEILING: f64 = 0.4;
 
 const RSS_CEILING_KB: f64 = 20.0;
-/// Cores that 10 000 connections may cost.
+/// Target CPU usage for 10,000 idle connections, in cores.
 const IDLE_CEILING: f64 = 0.1;
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Connections that one thread opens at a time.
+/// Maximum number of concurrent connection attempts per thread.
 const CONNECTING: usize = 32;
 
-/// Measures all of it, system by system.
+/// Runs all gRPC measurements for each system.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut clusters = form(&KINDS, 3, options);
     for cluster in &clusters {
@@ -71,7 +71,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             });
         }
     }
-    table.print("gRPC: 128 B; gets from one node of three, publishes over all of them");
+    table.print("gRPC: 128 B; reads from one of three nodes, publishes to all three");
     if options.wants_load("fan-out") {
         fan_out_table(&clusters, options)?;
     }
@@ -79,12 +79,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if options.wants_load("listeners") { listeners_table(options) } else { Ok(()) }
 }
 
-/// Clients over gRPC, spread evenly over the nodes.
+/// gRPC clients, spread evenly over the nodes.
 pub(crate) struct Calls {
     pub(crate) nodes: Vec<SocketAddr>,
     pub(crate) keys: u64,
     pub(crate) work: Work,
-    /// Who calls; empty: nobody says.
+    /// Access token. Empty for anonymous requests.
     pub(crate) token: String,
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn measure(
     load::run(&plan, &calls, || cluster.spent())
 }
 
-/// Connections that listen, on threads of their own, until this is dropped.
+/// Listener connections that run on background threads until this value is dropped.
 struct Listeners {
     told: Arc<Told>,
     stop: tokio_util::sync::CancellationToken,
@@ -153,12 +153,12 @@ struct Told {
     last: Mutex<Option<Instant>>,
 }
 
-/// What listeners listen to.
+/// The key that each listener watches.
 #[derive(Clone, Copy)]
 enum To {
-    /// A key of its own for each.
+    /// A separate key per listener.
     Own,
-    /// The same for all.
+    /// One key for all listeners.
     Shared,
 }
 
@@ -172,7 +172,8 @@ impl To {
 }
 
 impl Listeners {
-    /// Opens so many, and waits until all listen. Each checks its health now and then.
+    /// Opens `count` connections and waits until all are listening. Each sends periodic health
+    /// checks.
     fn open(address: SocketAddr, count: usize, to: To, threads: usize) -> anyhow::Result<Self> {
         let (told, stop) = (Arc::new(Told::default()), tokio_util::sync::CancellationToken::new());
         let mut running = Vec::new();
@@ -186,7 +187,7 @@ impl Listeners {
             }));
         }
         let listeners = Self { told, stop, threads: running };
-        wait::until("all to listen", PATIENCE, || {
+        wait::until("all listeners to register", PATIENCE, || {
             ensure!(listeners.failed() == 0, "{} connections failed", listeners.failed());
             let ready = listeners.told.ready.load(Ordering::Acquire);
             Ok((ready >= count as u64).then_some(()))
@@ -203,7 +204,7 @@ impl Drop for Listeners {
     fn drop(&mut self) {
         self.stop.cancel();
         for thread in self.threads.drain(..) {
-            // A panic there has been printed; the counts then never fit and end the measurement.
+            // A panic was already printed, and the missing counts fail the measurement.
             drop(thread.join());
         }
     }
@@ -244,7 +245,8 @@ async fn listen(
             _ = checks.tick() => caller.check_health().await?,
             push = caller.next_push() => {
                 if caller.acknowledge(&push?).await? {
-                    // A notice has no content. This is what clients do with it.
+                    // A notification has no content, so listen again and read the config, as real
+                    // clients do.
                     caller.listen(key, &md5).await?;
                     md5 = caller.get(key, NEWS.len() + 4).await?;
                     *told.last.lock() = Some(Instant::now());
@@ -258,10 +260,13 @@ async fn listen(
 fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
     let mut medians: Vec<(Kind, f64, f64)> = Vec::new();
     for cluster in clusters {
-        report::progress(&format!("a change to {HEARERS} listeners of {}", cluster.kind.name()));
+        report::progress(&format!(
+            "pushing a change to {HEARERS} listeners on {}",
+            cluster.kind.name()
+        ));
         match fan_out(cluster, options) {
             Ok((times, cpus)) => {
-                // The clock of a process goes in steps of 10 ms, so only the mean says something.
+                // Process CPU time has a resolution of 10 ms, so only the mean is meaningful.
                 let cpu = cpus.iter().sum::<f64>() / cpus.len().max(1) as f64;
                 medians.push((cluster.kind, median(times.into_iter()), cpu));
             }
@@ -285,12 +290,14 @@ fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> 
         ]);
     }
     table.print(
-        "gRPC: one publish until all listeners of one key, on the node that took it, have read it; parts of r-nacos's",
+        "gRPC: time from a publish until all listeners on the same node have read it; last two \
+         columns relative to r-nacos",
     );
     Ok(())
 }
 
-/// Milliseconds until the last listener has read it, and of CPU, for each publish.
+/// Returns, for each publish, the time until the last listener has read it and the CPU time, in
+/// milliseconds.
 pub(crate) fn fan_out(
     cluster: &Cluster,
     options: &Options,
@@ -300,7 +307,7 @@ pub(crate) fn fan_out(
         Listeners::open(cluster.grpc_address(0)?, HEARERS, To::Shared, options.threads)?;
     let (mut times, mut cpus) = (Vec::new(), Vec::new());
     for round in 1..=PUBLISHES * options.rounds as u64 {
-        // What the round before left to do is not to be counted here.
+        // Let the previous round's work finish so that it is not counted.
         std::thread::sleep(Duration::from_millis(500));
         let before = cluster.first_node_cpu()?;
         let begun = Instant::now();
@@ -308,7 +315,7 @@ pub(crate) fn fan_out(
             control::publish(address, &To::Shared.key(0), &format!("{NEWS}{round:04}")),
             "the publish was not acknowledged"
         );
-        wait::until("the last to read it", PATIENCE, || {
+        wait::until("the last listener to read the change", PATIENCE, || {
             ensure!(listeners.failed() == 0, "{} connections failed", listeners.failed());
             let pushes = listeners.told.pushes.load(Ordering::Acquire);
             Ok((pushes >= round * HEARERS as u64).then_some(()))
@@ -331,18 +338,19 @@ fn listeners_table(options: &Options) -> anyhow::Result<()> {
         }
     }
     table.print(
-        "gRPC: listeners on one node of three, own connection and key, a health check every 5 s",
+        "gRPC: listeners on one of three nodes, each with its own connection and key and a \
+         health check every 5 s",
     );
     Ok(())
 }
 
 fn hold(cluster: &Cluster, options: &Options) -> anyhow::Result<Vec<String>> {
     let count = options.waiters;
-    report::progress(&format!("{count} gRPC listeners of {}", cluster.kind.name()));
+    report::progress(&format!("holding {count} gRPC listeners on {}", cluster.kind.name()));
     let server = cluster.server(0)?;
     let before = server.rss()?;
     let listeners = Listeners::open(cluster.grpc_address(0)?, count, To::Own, options.threads)?;
-    // Each has checked its health once when this begins.
+    // Wait until every listener has sent one health check.
     std::thread::sleep(CHECK_EVERY);
     let (cpu, begun) = (server.cpu()?, Instant::now());
     std::thread::sleep(options.idle());

@@ -1,5 +1,5 @@
-//! How long writes wait, as a client at another node sees it, when the leader is stopped by plan
-//! and when it is killed; and that who returns deposes nobody.
+//! The `handover` scenario: the write outage seen by a follower's client when the leader is stopped
+//! or killed, and whether the restarted node disrupts the new leader.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,31 +17,31 @@ use crate::report::{self, Table, at_most};
 use crate::wait;
 
 const NODES: usize = 3;
-/// Writes before the leader goes, and after they go on again.
+/// Time spent writing before the leader stops, and after writes resume.
 const AROUND: Duration = Duration::from_millis(700);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How the leader goes.
+/// A way to stop the leader, and its targets.
 #[derive(Clone, Copy)]
 struct Way {
     name: &'static str,
     runs: usize,
     is_planned: bool,
-    /// Ceilings in milliseconds.
+    /// Targets for the median and maximum outage, in milliseconds.
     median: f64,
     max: Option<f64>,
 }
 
-/// Prints one row for each way.
+/// Prints one row for SIGTERM and one for SIGKILL.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let ways = [
         Way { name: "SIGTERM", runs: 20, is_planned: true, median: 100.0, max: None },
         Way { name: "kill -9", runs: 50, is_planned: false, median: 2000.0, max: Some(4000.0) },
     ];
-    let mut table = Table::new(&["the leader gets", "runs", "median ms", "max ms", "deposed"]);
+    let mut table = Table::new(&["signal to leader", "runs", "median ms", "max ms", "deposed"]);
     let mut cluster = Cluster::form(Kind::Quorate, NODES, options)?;
     for way in ways {
-        report::progress(&format!("handover, {} times {}", way.runs, way.name));
+        report::progress(&format!("handover, {} runs of {}", way.runs, way.name));
         let mut gaps = Vec::new();
         let mut deposed = 0;
         for _ in 0..way.runs {
@@ -55,12 +55,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             way.runs.to_string(),
             at_most(median(gaps.into_iter()), 0, Some(way.median)),
             at_most(longest, 0, way.max),
-            format!("{deposed} leaders by who returned"),
+            format!("{deposed} leaders by a restart"),
         ]);
     }
-    table.print(
-        "handover: longest time between two acknowledged writes of a client at another node",
-    );
+    table.print("handover: longest gap between acknowledged writes for a client of a follower");
     Ok(())
 }
 
@@ -70,11 +68,11 @@ struct Standing {
     role: String,
 }
 
-/// Term and whether it leads, as a node says.
+/// Returns a node's term and whether it is the leader.
 fn standing(address: SocketAddr) -> anyhow::Result<(u64, bool)> {
     let request = http::get(address, "/nacos/v1/ns/raft/state");
     let (status, text) = control::exchange(address, &request, Duration::from_secs(2))?;
-    ensure!(status == 200, "state answered {status}");
+    ensure!(status == 200, "the Raft state request returned HTTP {status}");
     let Standing { term, role } = serde_json::from_str(&text)?;
     Ok((term, role == "LEADER"))
 }
@@ -95,7 +93,8 @@ fn leader(cluster: &Cluster) -> anyhow::Result<usize> {
     })
 }
 
-/// One loss of the leader: the gap, and whether its return cost the new one its place.
+/// Stops and restarts the leader once. Returns the write gap and whether the restart caused another
+/// election.
 fn once(cluster: &mut Cluster, way: Way) -> anyhow::Result<(Duration, bool)> {
     let leader = leader(cluster)?;
     let client = cluster.address((leader + 1) % NODES)?;
@@ -120,7 +119,7 @@ fn once(cluster: &mut Cluster, way: Way) -> anyhow::Result<(Duration, bool)> {
     Ok((gap, after != term))
 }
 
-/// Writes one after the other; the longest time between two that were acknowledged.
+/// Writes sequentially until stopped. Returns the longest gap between acknowledged writes.
 fn write(client: SocketAddr, stop: &AtomicBool) -> Duration {
     let (mut last, mut longest) = (None::<Instant>, Duration::ZERO);
     let mut number = 0_u64;

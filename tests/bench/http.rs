@@ -1,6 +1,5 @@
-//! An HTTP/1.1 client that costs as little as possible, so that the servers and not the load
-//! generator use the cores: requests are byte templates whose changing parts are overwritten in
-//! place, answers are scanned for their status and length alone.
+//! A minimal HTTP/1.1 client that leaves the CPU to the servers. Requests are byte templates that
+//! are patched in place, and responses are parsed only for status and length.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -12,17 +11,17 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// The group of every key the benchmark writes.
 pub(crate) const GROUP: &str = "DEFAULT_GROUP";
-/// Digits of the number at the end of a data id.
+/// Number of digits at the end of a data ID.
 const KEY_DIGITS: usize = 8;
-/// Digits of the stamp at the head of a value, which makes every value a new one.
+/// Number of digits in the stamp that starts each value and makes it unique.
 pub(crate) const STAMP_DIGITS: usize = 16;
 
-/// The data id of a numbered key.
+/// Returns the data ID of a numbered key.
 pub(crate) fn data_id(key: u64) -> String {
     format!("bench-{key:0KEY_DIGITS$}")
 }
 
-/// A value of `size` bytes that begins with a stamp.
+/// Returns a value of `size` bytes that starts with `stamp`.
 pub(crate) fn value(stamp: u64, size: usize) -> String {
     let mut text = format!("{stamp:0STAMP_DIGITS$}");
     text.push_str(&"v".repeat(size.saturating_sub(STAMP_DIGITS)));
@@ -38,7 +37,7 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// A publish of a value of `size` bytes under a numbered key.
+    /// Builds a template that publishes `size` bytes to a numbered key.
     pub(crate) fn publish(host: SocketAddr, size: usize) -> Self {
         let body = format!("dataId={}&group={GROUP}&content={}", data_id(0), value(0, size));
         let bytes = post(host, "/nacos/v1/cs/configs", "", &body);
@@ -48,7 +47,7 @@ impl Template {
         Self { bytes, key: key..key + KEY_DIGITS, stamp: stamp..stamp + STAMP_DIGITS }
     }
 
-    /// A read of a numbered key, by whom a token says.
+    /// Builds a template that reads a numbered key, with an access token unless `token` is empty.
     pub(crate) fn get(host: SocketAddr, token: &str) -> Self {
         let mut bytes = get(host, &config_path(&data_id(0)));
         if !token.is_empty() {
@@ -59,7 +58,7 @@ impl Template {
         Self { bytes, key: key..key + KEY_DIGITS, stamp: 0..0 }
     }
 
-    /// The bytes to send for this key and stamp.
+    /// Returns the request bytes for this key and stamp.
     pub(crate) fn fill(&mut self, key: u64, stamp: u64) -> &[u8] {
         write_digits(self.bytes.get_mut(self.key.clone()), key);
         write_digits(self.bytes.get_mut(self.stamp.clone()), stamp);
@@ -74,17 +73,17 @@ fn write_digits(slot: Option<&mut [u8]>, mut number: u64) {
     }
 }
 
-/// The path that reads a config.
+/// Returns the URL path for reading a config.
 pub(crate) fn config_path(data_id: &str) -> String {
     format!("/nacos/v1/cs/configs?dataId={data_id}&group={GROUP}")
 }
 
-/// A GET as bytes.
+/// Encodes a GET request.
 pub(crate) fn get(host: SocketAddr, path: &str) -> Vec<u8> {
     format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n").into_bytes()
 }
 
-/// A form POST as bytes; `headers` are whole lines.
+/// Encodes a form POST request. Each line in `headers` must end with CRLF.
 pub(crate) fn post(host: SocketAddr, path: &str, headers: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     let mut text = format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}");
@@ -93,13 +92,14 @@ pub(crate) fn post(host: SocketAddr, path: &str, headers: &str, body: &str) -> V
     text.into_bytes()
 }
 
-/// A publish as bytes.
+/// Encodes a publish request.
 pub(crate) fn publish(host: SocketAddr, data_id: &str, content: &str) -> Vec<u8> {
     let body = format!("dataId={data_id}&group={GROUP}&content={content}");
     post(host, "/nacos/v1/cs/configs", "", &body)
 }
 
-/// A long poll of one key with a time-out of two minutes; an empty md5 stands for "absent".
+/// Encodes a long poll for one key with a two-minute timeout. An empty MD5 means that the config is
+/// absent.
 pub(crate) fn listen(host: SocketAddr, data_id: &str, content: Option<&str>) -> Vec<u8> {
     let md5 = content.map(hex_md5).unwrap_or_default();
     let body = format!("Listening-Configs={data_id}%02{GROUP}%02{md5}%01");
@@ -111,19 +111,19 @@ fn hex_md5(content: &str) -> String {
     Md5::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Where the body of an answer lies in the bytes read so far.
+/// The status of a response and the position of its body in the read buffer.
 pub(crate) struct Answer {
     pub(crate) status: u16,
-    /// Empty for a chunked answer, whose pieces the benchmark does not put together.
+    /// Empty for a chunked response, which the benchmark does not reassemble.
     pub(crate) body: Range<usize>,
-    /// Bytes of content, also of a chunked answer.
+    /// Content length in bytes, also for a chunked response.
     pub(crate) length: usize,
 }
 
-/// Scans the bytes read so far; `None` when the answer is not complete yet.
+/// Parses the bytes read so far. Returns `None` if the response is incomplete.
 ///
 /// # Errors
-/// When this is no HTTP/1.x answer with a length or chunks.
+/// Fails unless this is an HTTP/1.x response with a content length or chunked encoding.
 pub(crate) fn scan(bytes: &[u8]) -> anyhow::Result<Option<Answer>> {
     let Some(head) = find(bytes, b"\r\n\r\n") else { return Ok(None) };
     let (head, body) = bytes.split_at_checked(head + 4).context("split")?;
@@ -147,7 +147,7 @@ pub(crate) fn scan(bytes: &[u8]) -> anyhow::Result<Option<Answer>> {
     if status == 204 {
         return Ok(Some(Answer { status, body: 0..0, length: 0 }));
     }
-    bail!("an answer without a length")
+    bail!("the response has no content length")
 }
 
 /// Content bytes of a complete chunked body; `None` while the last chunk is missing.
@@ -185,15 +185,15 @@ impl Connection {
     /// Opens the connection now.
     pub(crate) async fn open(&mut self) -> anyhow::Result<()> {
         let socket = TcpSocket::new_v4()?;
-        // Closing with a reset leaves no TIME_WAIT: thousands of polls are opened again and again,
-        // and there are only some 28 000 ports for one destination.
+        // Close with a reset to avoid TIME_WAIT. Thousands of long polls reconnect repeatedly, and
+        // there are only about 28,000 ephemeral ports per destination.
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;
         self.stream = Some(socket.connect(self.address).await?);
         Ok(())
     }
 
-    /// Sends a request, opening the connection if need be.
+    /// Sends a request, connecting first if necessary.
     pub(crate) async fn send(&mut self, request: &[u8]) -> anyhow::Result<()> {
         if self.stream.is_none() {
             self.open().await?;
@@ -206,7 +206,7 @@ impl Connection {
         Ok(sent?)
     }
 
-    /// Waits for the answer to the request sent last; the bytes are its body.
+    /// Waits for the response to the last request and returns it with its body.
     pub(crate) async fn receive(&mut self) -> anyhow::Result<(Answer, &[u8])> {
         let answer = self.read_answer().await;
         if answer.is_err() {

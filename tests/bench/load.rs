@@ -1,8 +1,8 @@
-//! The load generator: clients in a closed loop, or fed with arrivals at a fixed rate.
+//! The load generator. Clients run in a closed loop, or in an open loop at a fixed arrival rate.
 //!
-//! Each thread runs its clients on a runtime of its own, so that nothing moves between cores. In
-//! the open loop a latency counts from the moment the request was due, not from when a client was
-//! free to send it: a server that stalls is charged for everything that queued up meanwhile.
+//! Each thread has its own runtime, so tasks do not migrate between threads. Open-loop latency is
+//! measured from the time a request was due, not from when it was sent. This avoids coordinated
+//! omission when a server stalls.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Barrier};
@@ -19,14 +19,14 @@ use crate::measure::{Spent, Window, histogram, micros};
 const WARM_UP: u8 = 0;
 const RECORD: u8 = 1;
 const STOP: u8 = 2;
-/// How long requests may still be on their way after the window.
+/// Time allowed for in-flight requests to finish after the window.
 const GRACE: Duration = Duration::from_secs(10);
-/// Arrivals that may wait for one client; more are dropped and counted as errors.
+/// Maximum number of queued arrivals per client. Excess arrivals are dropped and counted as errors.
 const BACKLOG: usize = 4096;
 
-/// Sends one request after the other.
+/// A client that sends one request at a time.
 pub(crate) trait Client: Send + 'static {
-    /// One operation, from sending to a checked answer.
+    /// Sends one request and checks the response.
     fn call(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
@@ -34,7 +34,7 @@ pub(crate) trait Client: Send + 'static {
 pub(crate) trait Fleet: Sync {
     type Client: Client;
 
-    /// A client for each index; tasks that drive shared connections go into `drivers`.
+    /// Creates one client per index. Tasks that drive shared connections are spawned in `drivers`.
     fn connect(
         &self,
         indices: &[usize],
@@ -42,7 +42,7 @@ pub(crate) trait Fleet: Sync {
     ) -> impl Future<Output = anyhow::Result<Vec<Self::Client>>>;
 }
 
-/// Keys in an order of their own for each client, and stamps that no other client uses.
+/// Per-client generator of pseudorandom keys and unique stamps.
 pub(crate) struct Pick {
     state: u64,
     stamp: u64,
@@ -53,13 +53,13 @@ impl Pick {
     pub(crate) fn new(client: usize, keys: u64) -> Self {
         let client = client as u64 + 1;
         let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        // Stamps have sixteen digits: four for the client, the others for time and count, so that
+        // A stamp has 16 digits: four for the client and the rest for time and a counter, so that
         // no window repeats the values of an earlier one.
         let stamp = client * 1_000_000_000_000 + since_epoch.as_secs() % 10_000 * 100_000_000;
         Self { state: client.wrapping_mul(0x9E37_79B9_7F4A_7C15), stamp, keys: keys.max(1) }
     }
 
-    /// A key below the number of keys, and a stamp.
+    /// Returns the next key index and stamp.
     pub(crate) fn next(&mut self) -> (u64, u64) {
         // xorshift64: cheap, and good enough to spread keys.
         self.state ^= self.state << 13;
@@ -70,18 +70,18 @@ impl Pick {
     }
 }
 
-/// How much load, and for how long.
+/// The concurrency, rate and duration of a load.
 #[derive(Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) clients: usize,
     pub(crate) threads: usize,
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
-    /// Arrivals a second; `None` is a closed loop.
+    /// Arrivals per second, or `None` for a closed loop.
     pub(crate) rate: Option<u32>,
 }
 
-/// When a request was due, and whether it counts.
+/// The scheduled time of a request, and whether its result is recorded.
 #[derive(Clone, Copy)]
 struct Arrival {
     due: Instant,
@@ -97,7 +97,7 @@ struct Tally {
 impl Tally {
     fn note(&self, outcome: &anyhow::Result<()>, latency: Duration) {
         if outcome.is_ok() {
-            // Within bounds by construction; two minutes would have tripped everything else.
+            // The histogram saturates at two minutes, far beyond every other timeout.
             self.latencies.lock().saturating_record(micros(latency));
         } else {
             self.errors.fetch_add(1, Ordering::Relaxed);
@@ -105,8 +105,8 @@ impl Tally {
     }
 }
 
-/// Connects all clients, loads for the warm-up and the window, and returns what was measured.
-/// `spent` reads the servers' counters; it is called at both ends of the window.
+/// Connects all clients, runs the warm-up and the measurement window, and returns the results.
+/// Calls `spent` at both ends of the window to read the servers' counters.
 pub(crate) fn run<F: Fleet>(
     plan: &Plan,
     fleet: &F,
@@ -141,7 +141,7 @@ pub(crate) fn run<F: Fleet>(
         }
         gate.wait();
         let timed = time(plan, &phase, feeds, spent);
-        // Also when reading the counters failed: the threads must end.
+        // Stop the threads even if reading the counters failed.
         phase.store(STOP, Ordering::Relaxed);
         let mut latencies = histogram()?;
         let mut errors = 0;
@@ -155,7 +155,8 @@ pub(crate) fn run<F: Fleet>(
     })
 }
 
-/// Moves through the phases; returns the window's length, what it cost and the arrivals dropped.
+/// Runs the phases. Returns the window's length, the servers' resource usage and the number of
+/// dropped arrivals.
 fn time(
     plan: &Plan,
     phase: &AtomicU8,
@@ -176,8 +177,8 @@ fn time(
     Ok((elapsed, Spent { cpu, fsyncs, rss_bytes: after.rss_bytes }, dropped))
 }
 
-/// Lets `length` pass, sending arrivals round robin when there is a rate; returns how many found
-/// the queue of their client full.
+/// Waits for `length`, distributing arrivals round-robin in open-loop mode. Returns the number
+/// dropped because a client's queue was full.
 fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, counts: bool) -> u64 {
     let begun = Instant::now();
     let Some(rate) = plan.rate.filter(|rate| *rate > 0 && !feeds.is_empty()) else {
@@ -190,7 +191,7 @@ fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, counts: 
         if due >= begun + length {
             break;
         }
-        // The system's own timer is exact to some 50 µs, tokio's to a millisecond.
+        // `thread::sleep` is accurate to about 50 µs, tokio's timer only to 1 ms.
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         if feed.try_send(Arrival { due, counts }).is_err() {
             dropped += 1;
@@ -199,7 +200,8 @@ fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, counts: 
     dropped
 }
 
-/// One thread: connects its clients, waits for the others, runs until the phase says stop.
+/// Runs one load thread: connects its clients, waits for the other threads, and sends load until
+/// stopped.
 fn work<F: Fleet>(
     fleet: &F,
     indices: &[usize],
@@ -212,7 +214,7 @@ fn work<F: Fleet>(
     let connected = runtime
         .as_ref()
         .map(|runtime| runtime.block_on(async { fleet.connect(indices, &mut drivers).await }));
-    // Whatever happened: the others wait for this thread.
+    // Reach the barrier even after an error, because the other threads wait for it.
     gate.wait();
     let clients = connected.ok().context("no runtime")?.context("connecting the clients")?;
     let runtime = runtime?;
@@ -232,7 +234,7 @@ fn work<F: Fleet>(
         let drained = async { while loops.join_next().await.is_some() {} };
         let in_time = tokio::time::timeout(GRACE, drained).await.is_ok();
         if !in_time {
-            // What never came back counts.
+            // Count unfinished requests as errors.
             tally.errors.fetch_add(loops.len() as u64, Ordering::Relaxed);
         }
         Ok(())
@@ -264,7 +266,7 @@ async fn open_loop(
     }
 }
 
-/// A server that refuses at once must not be asked in a tight loop.
+/// Backs off after an error, to avoid a busy loop against a server that fails fast.
 async fn rest_after_error(outcome: &anyhow::Result<()>) {
     if outcome.is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -4,7 +4,7 @@
 //! load between them and prints the median of several rounds. The baselines are Nacos (`--nacos`),
 //! etcd (if installed), r-nacos (`RNACOS_BIN`), a bare hyper server and a loop of `send` calls. A
 //! missed target is printed but does not fail the run, because the machine may have been busy.
-#![expect(clippy::print_stdout, reason = "the tables are what this program is for")]
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
 mod chart;
 mod cluster;
@@ -33,7 +33,7 @@ mod rnacos;
 mod sends;
 mod snapshot;
 mod start;
-/// Where the rules look for it.
+/// Provides `crate::text::pattern` for the server's policy module, which `decision` includes.
 mod text {
     pub(crate) use crate::decision::pattern;
 }

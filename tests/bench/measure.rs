@@ -1,16 +1,16 @@
-//! What one timed window yields, and the median over several.
+//! Results of a measurement window, and medians over several windows.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// What the servers of a system spent between two moments.
+/// Resource usage of a system's servers over an interval.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Spent {
     pub(crate) cpu: Duration,
-    /// Fsyncs of all nodes together, where the system counts them.
+    /// Total fsyncs of all nodes, if the system reports them.
     pub(crate) fsyncs: Option<f64>,
-    /// Resident bytes of all nodes together, at the end.
+    /// Total resident memory of all nodes at the end of the interval.
     pub(crate) rss_bytes: u64,
 }
 
@@ -23,19 +23,19 @@ pub(crate) struct Window {
     pub(crate) spent: Spent,
 }
 
-/// A window, or the median of several, as printed.
+/// Summary statistics of one window, or the medians of several.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Figures {
-    /// Operations a second.
+    /// Operations per second.
     pub(crate) rate: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) max_ms: f64,
-    /// Server CPU seconds for a thousand operations, all nodes together.
+    /// CPU seconds per 1,000 operations, summed over all nodes.
     pub(crate) cpu_per_1000: f64,
     pub(crate) fsyncs_per_1000: Option<f64>,
     pub(crate) rss_mib: f64,
-    /// Operations that were refused or failed.
+    /// Number of rejected or failed operations.
     pub(crate) errors: f64,
 }
 
@@ -56,7 +56,7 @@ impl Window {
     }
 }
 
-/// The median of each figure by itself; errors are added up, for none may hide.
+/// Returns the median of each statistic. Errors are summed so that none is hidden.
 pub(crate) fn median_figures(rounds: &[Figures]) -> Figures {
     let of = |pick: fn(&Figures) -> f64| median(rounds.iter().map(pick));
     let counted = rounds.iter().any(|round| round.fsyncs_per_1000.is_some());
@@ -73,7 +73,7 @@ pub(crate) fn median_figures(rounds: &[Figures]) -> Figures {
     }
 }
 
-/// The middle value, or the mean of the two in the middle; not a number when there is none.
+/// Returns the median, or NaN if there are no values.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut sorted: Vec<f64> = values.collect();
     sorted.sort_by(f64::total_cmp);
@@ -87,7 +87,8 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
-/// Between these two lies the true median in about 95 runs of 100: the values √n places from the middle.
+/// Returns an approximate 95% confidence interval for the median: the values √n ranks from the
+/// middle.
 pub(crate) fn median_bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let mut sorted: Vec<f64> = values.collect();
     sorted.sort_by(f64::total_cmp);
@@ -96,12 +97,12 @@ pub(crate) fn median_bounds(values: impl Iterator<Item = f64>) -> (f64, f64) {
     (bound(sorted.get(outside)), bound(sorted.iter().nth_back(outside)))
 }
 
-/// A histogram of microseconds up to two minutes, exact to three digits.
+/// Creates a histogram for up to two minutes in microseconds, with three significant digits.
 pub(crate) fn histogram() -> anyhow::Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, 120_000_000, 3)?)
 }
 
-/// A latency as the histograms hold it.
+/// Converts a latency to microseconds, with a minimum of 1.
 pub(crate) fn micros(latency: Duration) -> u64 {
     u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1)
 }

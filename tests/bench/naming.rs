@@ -1,5 +1,6 @@
-//! Services: registering over HTTP and gRPC, beats, lists, and how fast a registration reaches many
-//! subscribers. Beside r-nacos; lists beside the bare server with answers of the same length.
+//! The `naming` scenario: HTTP and gRPC registrations, heartbeats, instance lists, push latency and
+//! memory. The baselines are r-nacos and, for lists, a minimal server with responses of the same
+//! size.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,13 +26,13 @@ use crate::wait;
 const CLIENTS: usize = 64;
 const REGISTER_FLOOR: f64 = 2.5;
 const ECHO_FLOOR: f64 = 0.7;
-/// Services that the instances are spread over.
+/// Number of services that the instances are spread over.
 const SERVICES: u64 = 1000;
 const SUBSCRIBERS: usize = 1000;
 const REGISTRATIONS: u16 = 20;
-/// Milliseconds until the last of the subscribers has the list, at the 99th percentile.
+/// Target p99 time for a change to reach the last subscriber, in milliseconds.
 const REACH_CEILING_MS: f64 = 50.0;
-/// Instances that each node keeps, and bytes that one may take there.
+/// Number of instances in the memory measurement, and the target bytes per instance on each node.
 const KEPT: u64 = 100_000;
 const KEPT_CEILING: f64 = 600.0;
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -40,12 +41,12 @@ const PATIENCE: Duration = Duration::from_secs(30);
 enum Work {
     Register,
     Beat,
-    /// A list of so many instances, of which an answer has so many bytes.
+    /// Lists a service. Holds the number of instances and the response size in bytes.
     List(usize, usize),
     RegisterGrpc,
 }
 
-/// Measures all of it.
+/// Runs all naming measurements.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut clusters = form(&[Kind::Quorate, Kind::Rnacos], 3, options);
     let mut table = Table::new(&LOAD_HEADER);
@@ -79,7 +80,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             (kind == Kind::Echo).then_some(ECHO_FLOOR)
         });
     }
-    table.print("services: 64 clients over three nodes, lists from one; CPU and RSS of all nodes");
+    table.print(
+        "services: 64 clients on three nodes (lists from one node); total CPU and RSS of all \
+         nodes",
+    );
     if options.wants_load("reach") {
         reach_table(&clusters, options)?;
     }
@@ -100,14 +104,14 @@ fn list_path(count: usize) -> String {
     format!("/nacos/v1/ns/instance/list?serviceName=list-{count}")
 }
 
-/// Registers the instances of a list; the length of an answer with all of them.
+/// Registers `count` instances and returns the size of the response that lists them all.
 fn fill_list(cluster: &Cluster, count: usize) -> anyhow::Result<usize> {
     let address = cluster.address(0)?;
     for port in 0..count {
         let body = format!("serviceName=list-{count}&ip=10.1.1.1&port={}", 8000 + port);
         let request = http::post(address, "/nacos/v1/ns/instance", "", &body);
         let (status, _) = control::exchange(address, &request, PATIENCE)?;
-        ensure!(status == 200, "a registration was answered {status}");
+        ensure!(status == 200, "registration returned HTTP {status}");
     }
     let request = http::get(address, &list_path(count));
     let begun = Instant::now();
@@ -116,7 +120,10 @@ fn fill_list(cluster: &Cluster, count: usize) -> anyhow::Result<usize> {
         if body.matches("\"ip\":").count() == count {
             return Ok(body.len());
         }
-        ensure!(begun.elapsed() < PATIENCE, "the list never has all {count} instances");
+        ensure!(
+            begun.elapsed() < PATIENCE,
+            "timed out waiting for all {count} instances to be listed"
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -169,7 +176,8 @@ impl Client for Calling {
     async fn call(&mut self) -> anyhow::Result<()> {
         let (key, stamp) = self.pick.next();
         let (connection, host) = match &mut self.way {
-            // A connection has one instance of a service: each call is another registration.
+            // A connection has one instance per service, so each new port replaces the previous
+            // one.
             Way::Grpc(caller) => {
                 let port = u16::try_from(stamp % 60_000)?;
                 return caller.register(&format!("grpc-{}", key % SERVICES), port).await;
@@ -178,7 +186,7 @@ impl Client for Calling {
         };
         let request = match self.work {
             Work::Register => {
-                // Another weight each time: the same again is no news.
+                // Vary the weight, because an identical registration changes nothing.
                 let body = format!("{}&weight={}", instance(key), stamp % 1000 + 1);
                 http::post(host, "/nacos/v1/ns/instance", "", &body)
             }
@@ -189,7 +197,7 @@ impl Client for Calling {
         };
         connection.send(&request).await?;
         let (answer, _) = connection.receive().await?;
-        ensure!(answer.status == 200, "answered {}", answer.status);
+        ensure!(answer.status == 200, "unexpected response (HTTP {})", answer.status);
         Ok(())
     }
 }
@@ -214,11 +222,14 @@ pub(crate) fn measure_grpc_registrations(
     measure(cluster, Work::RegisterGrpc, options)
 }
 
-/// Registrations at one node, until all subscribers at another have heard.
+/// Prints the time from a registration on one node until all subscribers on another are notified.
 fn reach_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "subscribers", "median ms", "p99 ms"]);
     for cluster in clusters.iter().filter(|cluster| cluster.kind != Kind::Echo) {
-        report::progress(&format!("a registration to {SUBSCRIBERS} of {}", cluster.kind.name()));
+        report::progress(&format!(
+            "pushing a registration to {SUBSCRIBERS} subscribers on {}",
+            cluster.kind.name()
+        ));
         match reach(cluster, options.threads.max(1)) {
             Ok(mut times) => {
                 times.sort_by(f64::total_cmp);
@@ -234,25 +245,25 @@ fn reach_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> {
             Err(why) => report::skip(cluster.kind, &why),
         }
     }
-    table.print("services: from a registration at one node to the last subscriber at another");
+    table.print("services: time from a registration on one node to the last subscriber on another");
     Ok(())
 }
 
-/// What subscribers have heard.
+/// Progress shared by the subscribers.
 #[derive(Default)]
 struct Heard {
     ready: AtomicUsize,
-    /// The port that was registered last,
+    /// The most recently registered port.
     port: AtomicU64,
-    /// how many have it in their list,
+    /// Number of subscribers that have received that port.
     count: AtomicUsize,
-    /// and since when the last of them has.
+    /// Time at which the latest of them received it.
     last: Mutex<Option<Instant>>,
-    /// Why a subscriber could not.
+    /// The first subscriber error.
     failed: Mutex<Option<anyhow::Error>>,
 }
 
-/// For each registration the milliseconds until the last subscriber had it.
+/// Returns, for each registration, the milliseconds until the last subscriber received it.
 pub(crate) fn reach(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
     let last_node = cluster.addresses.len().saturating_sub(1);
     let (publisher, subscribers) = (cluster.grpc_address(0)?, cluster.grpc_address(last_node)?);
@@ -274,7 +285,7 @@ pub(crate) fn reach(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64
     })
 }
 
-/// Opens so many connections, and listens until it is dropped.
+/// Opens `count` subscriber connections and handles their pushes until canceled.
 async fn subscribe(address: SocketAddr, count: usize, heard: &Arc<Heard>) -> anyhow::Result<()> {
     let mut listening = JoinSet::new();
     for _ in 0..count {
@@ -293,7 +304,7 @@ async fn listen(mut caller: Caller, heard: Arc<Heard>) -> anyhow::Result<()> {
     let mut highest = None;
     loop {
         let push = caller.next_push().await?;
-        // A push may come again.
+        // A push may be repeated.
         if push.port > highest && push.port == Some(heard.port.load(Ordering::Acquire)) {
             *heard.last.lock() = Some(Instant::now());
             heard.count.fetch_add(1, Ordering::AcqRel);
@@ -310,36 +321,36 @@ fn register_all(address: SocketAddr, heard: &Heard) -> anyhow::Result<Vec<f64>> 
             None => Ok((count.load(Ordering::Acquire) >= SUBSCRIBERS).then_some(())),
         })
     };
-    reached("all to subscribe", &heard.ready)?;
+    reached("all clients to subscribe", &heard.ready)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut publisher = runtime.block_on(Caller::set_up(address))?;
     let mut times = Vec::new();
     for port in 1..=REGISTRATIONS {
-        // Beyond any window in which changes wait for each other.
+        // Wait longer than any window in which a server batches changes.
         std::thread::sleep(Duration::from_millis(1500));
         heard.count.store(0, Ordering::Release);
         heard.port.store(port.into(), Ordering::Release);
         let begun = Instant::now();
         runtime.block_on(publisher.register("reach", port))?;
         reached("the last subscriber", &heard.count)?;
-        let last = (*heard.last.lock()).context("a subscriber has heard")?;
+        let last = (*heard.last.lock()).context("no subscriber was notified")?;
         times.push(micros(last.duration_since(begun)) as f64 / 1000.0);
     }
     Ok(times)
 }
 
-/// What instances take at the nodes, each registered by itself over HTTP.
+/// Prints the memory per instance. Each instance is registered separately over HTTP.
 fn memory_table(options: &Options) -> anyhow::Result<()> {
     let mut table = Table::new(&["system", "instances", "RSS before MiB", "RSS MiB", "B each"]);
     for kind in [Kind::Quorate, Kind::Rnacos].into_iter().filter(|kind| options.wants(*kind)) {
-        report::progress(&format!("{KEPT} instances of {}", kind.name()));
+        report::progress(&format!("registering {KEPT} instances on {}", kind.name()));
         let cluster = Cluster::form(kind, 3, options);
         match cluster.and_then(|cluster| keep(&cluster)) {
             Ok(row) => table.row(row),
             Err(why) => report::skip(kind, &why),
         }
     }
-    table.print("services: ephemeral instances on three nodes; that which takes most");
+    table.print("services: memory of ephemeral instances, on the node with the largest increase");
     Ok(())
 }
 
@@ -359,7 +370,7 @@ fn keep(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
         }
         anyhow::Ok(())
     })?;
-    // For the copies at other nodes, and for memory that is given back.
+    // Allow time for replication and for freed memory to be returned to the OS.
     std::thread::sleep(Duration::from_secs(3));
     let ours = cluster.kind == Kind::Quorate;
     let (most, had) = rss()?
@@ -373,7 +384,7 @@ fn keep(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     Ok(vec![cluster.kind.name().to_owned(), KEPT.to_string(), mib(had), mib(most), each])
 }
 
-/// Registers every so many-th instance, one after the other.
+/// Registers every `CLIENTS`-th instance, starting at `first`.
 async fn register_share(address: SocketAddr, first: u64) -> anyhow::Result<()> {
     let mut connection = Connection::new(address);
     connection.open().await?;
@@ -383,7 +394,7 @@ async fn register_share(address: SocketAddr, first: u64) -> anyhow::Result<()> {
         let body = format!("serviceName=kept-{service}&ip={ip}&port=8080");
         connection.send(&http::post(address, "/nacos/v1/ns/instance", "", &body)).await?;
         let (answer, _) = connection.receive().await?;
-        ensure!(answer.status == 200, "a registration was answered {}", answer.status);
+        ensure!(answer.status == 200, "registration returned HTTP {}", answer.status);
     }
     Ok(())
 }

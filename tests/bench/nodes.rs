@@ -1,4 +1,4 @@
-//! How nodes of Quorate are started.
+//! Launch commands for Quorate nodes.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -6,12 +6,13 @@ use std::path::Path;
 use crate::cluster::{free_ports, own_address};
 use crate::process::Launch;
 
-/// The binary: `QUORATE_BIN`, else the one cargo built for this benchmark.
+/// Returns `QUORATE_BIN` if it is set, otherwise the binary that cargo built.
 pub(crate) fn program() -> std::ffi::OsString {
     std::env::var_os("QUORATE_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into())
 }
 
-/// One launch for each node; a single node founds a cluster of one.
+/// Returns the HTTP addresses and launch commands of all nodes. A single node bootstraps its own
+/// cluster.
 pub(crate) fn launches(
     count: usize,
     directory: &Path,

@@ -1,4 +1,4 @@
-//! What is measured, for how long and against whom.
+//! Command-line options of the benchmark.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,24 +9,24 @@ use clap::{Parser, ValueEnum};
 use crate::cluster::Kind;
 use crate::load::Plan;
 
-/// One group of figures.
+/// A group of measurements.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// One node against Nacos and three nodes against etcd: the figures of docs/benchmarks.md.
+    /// One node against Nacos and three nodes against etcd: the results in docs/benchmarks.md.
     Compare,
     /// Writes spread over all three nodes.
     Publish,
     /// Reads from one node.
     Get,
-    /// Reads where rights count, beside the same node while they do not.
+    /// Reads with authorization enforced, compared with the same node with authorization off.
     Rights,
-    /// Held long polls, and one publish that answers many of them.
+    /// The cost of held long polls, and the fan-out of one publish.
     Poll,
     /// Reads, publishes and listeners over gRPC.
     Grpc,
-    /// Registrations, beats, lists and subscribers of services.
+    /// Service registrations, heartbeats, instance lists and subscriber pushes.
     Naming,
-    /// Time from exec to the first correct read, and the memory after it.
+    /// Time from process start to the first correct read, and memory usage afterward.
     Start,
     /// Publishes while snapshots of a large state are built.
     Snapshot,
@@ -34,19 +34,19 @@ pub(crate) enum Scenario {
     Handover,
     /// Every scenario except `compare`.
     All,
-    /// Serves the echo baseline; the benchmark starts itself like this.
+    /// Runs the echo baseline server. Used internally by the benchmark.
     #[value(hide = true)]
     Echo,
-    /// The same for the loop of sends.
+    /// Runs the `send` loop baseline server. Used internally by the benchmark.
     #[value(hide = true)]
     Sends,
 }
 
-/// Load against Quorate and its baselines, by turns, medians over the rounds.
+/// Benchmarks Quorate and its baselines in alternating rounds and prints the medians.
 #[derive(Parser)]
 #[command(name = "bench")]
 pub(crate) struct Options {
-    /// What to measure; `all` when cargo bench names none.
+    /// Scenario to run. Under `cargo bench`, the default is `all`.
     #[arg(value_enum)]
     scenario: Option<Scenario>,
     /// Passed by cargo bench.
@@ -55,17 +55,18 @@ pub(crate) struct Options {
     /// Length of one measured window, in seconds.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Load before each window that is not counted, in seconds.
+    /// Unmeasured warm-up before each window, in seconds.
     #[arg(long, default_value_t = 1.0)]
     warm_up: f64,
-    /// Windows for each system and load; the median is printed.
+    /// Number of windows per system and workload. The median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Of `grpc`, `naming` and `rights`, only the loads whose name has this, such as "register, gRPC"; "fan-out",
-    /// "listeners" and "reach" are the last tables.
+    /// For `grpc`, `naming` and `rights`: run only the workloads whose name contains this text,
+    /// such as "register, gRPC". "fan-out", "listeners", "reach" and "memory" select the additional
+    /// tables.
     #[arg(long)]
     only: Option<String>,
-    /// Systems to measure; absent: each that is found.
+    /// Systems to measure (default: all that are available).
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) systems: Vec<Kind>,
     /// HTTP address of a running standalone Nacos without authentication, for `compare`. The
@@ -78,54 +79,54 @@ pub(crate) struct Options {
     /// SVG file to which `compare` writes a chart of its results.
     #[arg(long, value_name = "FILE")]
     pub(crate) chart: Option<PathBuf>,
-    /// Threads of the load generator.
+    /// Number of load generator threads.
     #[arg(long, default_value_t = 2)]
     pub(crate) threads: usize,
-    /// Servers on the first half of the processors and the load on the others: then a closed loop
-    /// tells what servers can do, and not what the load costs, too.
+    /// Pin the servers to the first half of the CPUs and the load generator to the rest, so that
+    /// they do not compete.
     #[arg(long)]
     pub(crate) apart: bool,
-    /// Found out when they are apart.
+    /// CPU list of the servers. Set when `--apart` is given.
     #[arg(skip)]
     pub(crate) servers_on: Option<String>,
-    /// Connections of the closed-loop publishes.
+    /// Connection counts for closed-loop publishes.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     pub(crate) clients: Vec<usize>,
-    /// Bytes of a published value.
+    /// Sizes of the published values, in bytes.
     #[arg(long, value_delimiter = ',', default_values_t = [128, 4096])]
     pub(crate) sizes: Vec<usize>,
-    /// Different keys that are written and read.
+    /// Number of distinct keys to write and read.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) keys: u64,
-    /// `publish` overwrites a thousand keys for so many seconds instead, and shows the longest waits.
+    /// For `publish`: overwrite 1,000 keys for this many seconds and report tail latency instead.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true,
         default_missing_value = "60")]
     pub(crate) overwrite: Option<f64>,
-    /// Arrivals a second of the open-loop publishes (64 connections); 0 leaves them out.
+    /// Open-loop publishes per second, over 64 connections. 0 skips this workload.
     #[arg(long, default_value_t = 1000)]
     pub(crate) publish_rate: u32,
-    /// Arrivals a second of the open-loop gets (64 connections); 0 leaves them out.
+    /// Open-loop reads per second, over 64 connections. 0 skips this workload.
     #[arg(long, default_value_t = 5000)]
     pub(crate) get_rate: u32,
-    /// Held polls; absent: the limit of open files less 2000.
+    /// Number of held long polls (default: the open-file limit minus 2000).
     #[arg(long)]
     pub(crate) polls: Option<usize>,
-    /// Waiters for one key in the fan-out.
+    /// Number of long polls in the fan-out measurement, and of idle gRPC listeners.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) waiters: usize,
-    /// How long the held polls are watched while nothing happens, in seconds.
+    /// Duration of the idle CPU measurement, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
-    /// Configs of the large start.
+    /// Number of configs that `start` loads.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) configs: u64,
-    /// Mebibytes of configurations that are snapshotted.
+    /// Size of the state that `snapshot` builds, in MiB.
     #[arg(long, default_value_t = 1024)]
     pub(crate) state_mib: u64,
-    /// Mebibytes that are written before that, over and over.
+    /// Total data that `snapshot` writes first by overwriting that state, in MiB.
     #[arg(long, default_value_t = 2560)]
     pub(crate) written_mib: u64,
-    /// Where the data directories go; a tmpfs would make every fsync free.
+    /// Parent of the data directories. Avoid tmpfs, where fsync costs nothing.
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
     /// Keep the data directories and logs of the servers.
@@ -134,7 +135,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// The scenario to run; `None` when a test run built this target without wanting figures.
+    /// Returns the scenario to run, or `None` if the target was started by `cargo test` without
+    /// one.
     pub(crate) fn scenario_to_run(&self) -> Option<Scenario> {
         self.scenario.or(self.bench.then_some(Scenario::All))
     }
@@ -143,7 +145,7 @@ impl Options {
         Duration::from_secs_f64(self.seconds.max(0.1))
     }
 
-    /// Whether a load or a table of this name is to be measured.
+    /// Returns whether `--only` selects this workload or table.
     pub(crate) fn wants_load(&self, name: &str) -> bool {
         self.only.as_deref().is_none_or(|only| name.contains(only))
     }
@@ -152,7 +154,7 @@ impl Options {
         Duration::from_secs_f64(self.warm_up.max(0.0))
     }
 
-    /// So many clients for the usual time, with so many requests a second, or as many as are answered.
+    /// Returns a load plan with the configured durations. A `rate` of `None` means a closed loop.
     pub(crate) fn plan(&self, clients: usize, rate: Option<u32>) -> Plan {
         let (warm_up, window) = (self.warm_up(), self.window());
         Plan { clients, threads: self.threads, warm_up, window, rate }
@@ -162,7 +164,7 @@ impl Options {
         Duration::from_secs_f64(self.idle_seconds.max(0.1))
     }
 
-    /// Whether this system was asked for; absence of its binary is found out later.
+    /// Returns whether `--systems` selects this system. Does not check that its binary exists.
     pub(crate) fn wants(&self, kind: Kind) -> bool {
         self.systems.is_empty() || self.systems.contains(&kind)
     }

@@ -1,5 +1,5 @@
-//! A minute of publishes over the same few keys, large ones and then small ones: all that was kept of
-//! them goes again, so that every housekeeping has work. What counts is how long anybody waited.
+//! Tail latency while a few keys are overwritten continuously, first with large values and then
+//! with small ones. Retained data keeps expiring, so all background maintenance tasks run.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::options::Options;
 use crate::publish::{by_plan, form, settle};
 use crate::report::{self, Table, at_most};
 
-/// So few that each is written hundreds of times.
+/// Few enough keys that each is written hundreds of times.
 const KEYS: u64 = 1000;
-/// Bytes of a value, in the first half of the time and in the second.
+/// Value sizes in bytes for the first and second half of the run.
 const SIZES: [usize; 2] = [4096, 128];
-/// No write is to wait longer, in milliseconds.
+/// Target for the maximum write latency, in milliseconds.
 const CEILING: f64 = 250.0;
 
-/// Loads one system after the other for so long, and prints one table.
+/// Runs the load on each system in turn for `seconds` and prints one table.
 pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
     let clusters = form(&[Kind::Quorate, Kind::Etcd], 3, options);
     let clients = options.clients.iter().copied().max().unwrap_or(1);
@@ -42,7 +42,7 @@ pub(crate) fn run(options: &Options, seconds: f64) -> anyhow::Result<()> {
             }
         }
     }
-    table.print(&format!("publish over and over: {KEYS} keys, {clients} clients, three nodes"));
+    table.print(&format!("overwrite: {KEYS} keys, {clients} clients, three nodes"));
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! Held long polls: what each costs while nothing happens, and how fast one publish answers all
-//! the waiters of its key.
+//! The `poll` scenario: the idle cost of held long polls, and the time for one publish to complete
+//! all long polls on its key.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,13 @@ use crate::report::{self, Table, at_most};
 use crate::wait;
 use crate::waiters::{Ask, Waiters};
 
-/// File descriptors that both sides need beside the polls.
+/// File descriptors reserved for uses other than long polls.
 const DESCRIPTOR_MARGIN: usize = 2000;
-/// After all polls are sent, until each is surely registered.
+/// Time for the server to register all long polls after they are sent.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Publishes for one set of waiters.
+/// Number of publishes per set of waiters.
 const PUBLISHES: u64 = 3;
-/// Polls that reached a held state must all do so within this time.
+/// Timeout for sending all long polls, and for receiving all responses.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 const RSS_CEILING_KIB: f64 = 10.0;
@@ -28,7 +28,7 @@ const IDLE_CEILING_CORES: f64 = 0.05;
 const CPU_CEILING: f64 = 0.02;
 const TIME_RATIO_CEILING: f64 = 0.5;
 
-/// Holds polls, then fans out, for each system.
+/// Runs the idle and fan-out measurements for each system.
 pub(crate) fn run(options: &Options, open_files: usize) -> anyhow::Result<()> {
     let most = open_files.saturating_sub(DESCRIPTOR_MARGIN);
     let polls = options.polls.unwrap_or(most).min(most);
@@ -57,7 +57,9 @@ fn hold_table(polls: usize, options: &Options) -> anyhow::Result<()> {
             Err(why) => report::skip(kind, &why),
         }
     }
-    table.print("poll: held on one node of three, own connection and key each, 120 s time-out");
+    table.print(
+        "poll: held on one of three nodes, each with its own connection and key, 120 s timeout",
+    );
     Ok(())
 }
 
@@ -78,7 +80,7 @@ fn hold(cluster: &Cluster, polls: usize, options: &Options) -> anyhow::Result<Ve
     std::thread::sleep(SETTLE);
     let held = server.rss()?;
     let idle = busy(options.idle())?;
-    // A poll that was answered or cut off was not held: the figures would be about something else.
+    // The results are valid only if every long poll stayed open.
     let lost = waiters.answered();
     anyhow::ensure!(lost == 0 && waiters.failed() == 0, "{lost} of {polls} polls were not held");
     let ours = cluster.kind == Kind::Quorate;
@@ -95,13 +97,13 @@ fn hold(cluster: &Cluster, polls: usize, options: &Options) -> anyhow::Result<Ve
     ])
 }
 
-/// What one publish did to the waiters of its key.
+/// The measurements of one publish to many waiters.
 struct FanOut {
     /// From sending the publish to its acknowledgement.
     acknowledged: Duration,
-    /// From sending the publish to the last answer.
+    /// From sending the publish to the last long-poll response.
     last: Duration,
-    /// CPU of the node that held the polls.
+    /// CPU time of the node that held the long polls.
     cpu: Duration,
 }
 
@@ -145,12 +147,12 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
         "system",
         "waiters",
         "publish acknowledged ms",
-        "last answer ms",
-        "CPU s/1000 answers",
-        "of r-nacos's time",
-        "of its CPU",
-        "of bare hyper's time",
-        "of its CPU",
+        "last response ms",
+        "CPU s/1000 responses",
+        "time vs r-nacos",
+        "CPU vs r-nacos",
+        "time vs hyper",
+        "CPU vs hyper",
     ]);
     for (kind, acknowledged, last, cpu) in &medians {
         let ours = *kind == Kind::Quorate;
@@ -175,12 +177,12 @@ fn fan_out_table(waiters: usize, options: &Options) -> anyhow::Result<()> {
             bare_spent,
         ]);
     }
-    table.print("poll: one publish, all waiters of one key on the node that took it");
+    table.print("poll: one publish to all waiters of one key on the same node");
     Ok(())
 }
 
-/// Opens the waiters anew and publishes a few times. Contents are numbered from `first` on, so that
-/// no round repeats one.
+/// Opens new waiters and publishes several times. Content is numbered from `first`, so that no
+/// round repeats a value.
 fn fan_out(
     cluster: &Cluster,
     count: usize,
@@ -206,13 +208,13 @@ fn fan_out(
         let begun = Instant::now();
         let answer = control::exchange(address, &request, PATIENCE)?;
         let acknowledged = begun.elapsed();
-        anyhow::ensure!(answer == (200, "true".to_owned()), "publish answered {}", answer.0);
-        wait::until("the last answer", PATIENCE, || {
+        anyhow::ensure!(answer == (200, "true".to_owned()), "publish returned HTTP {}", answer.0);
+        wait::until("the last response", PATIENCE, || {
             Ok((waiters.answered() + waiters.failed() >= expected).then_some(()))
         })?;
         anyhow::ensure!(waiters.failed() == 0, "{} polls failed", waiters.failed());
         let cpu = server.cpu()? - before;
-        let last = waiters.last_answer().context("an answer")?.duration_since(begun);
+        let last = waiters.last_answer().context("no response was received")?.duration_since(begun);
         runs.push(FanOut { acknowledged, last, cpu });
     }
     Ok(runs)

@@ -1,6 +1,6 @@
-//! A server process: how it is started, what it has used so far, and its end.
+//! Starts and stops server processes and reads their resource usage.
 //!
-//! Figures come from `/proc`, so this runs on Linux only.
+//! Linux only, because the usage comes from `/proc`.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Pid, Resource, Rlimit, Signal};
 
-/// All that is needed to start a server, also a second time over the same data.
+/// The command for starting a server. It can be reused to restart on the same data.
 #[derive(Clone)]
 pub(crate) struct Launch {
     pub(crate) program: OsString,
     pub(crate) arguments: Vec<OsString>,
     pub(crate) environment: Vec<(&'static str, String)>,
-    /// Standard output and error of the server.
+    /// File that receives the server's stdout and stderr.
     pub(crate) log: PathBuf,
 }
 
 impl Launch {
-    /// The same, on these processors alone.
+    /// Wraps the command in `taskset` to pin it to these CPUs.
     pub(crate) fn on(self, processors: &str) -> Self {
         let before = ["-c".into(), processors.into(), self.program];
         let arguments = before.into_iter().chain(self.arguments).collect();
@@ -38,12 +38,12 @@ impl Launch {
 /// A running server; it is killed when dropped.
 pub(crate) struct Server {
     child: Child,
-    /// When exec was asked for.
+    /// Time just before the process was spawned.
     pub(crate) started: Instant,
 }
 
 impl Server {
-    /// Starts the server and returns at once.
+    /// Starts the server without waiting for readiness.
     pub(crate) fn spawn(launch: &Launch) -> anyhow::Result<Self> {
         let log = launch.log_file()?;
         let mut command = Command::new(&launch.program);
@@ -60,7 +60,7 @@ impl Server {
         Ok(Self { child, started })
     }
 
-    /// The exit status, when the server has ended by itself.
+    /// Returns the exit status if the server has exited.
     pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
@@ -79,14 +79,14 @@ impl Server {
         resident_bytes(self.pid())
     }
 
-    /// Ends the server without a warning, as a power cut would.
+    /// Kills the server with SIGKILL.
     pub(crate) fn kill(mut self) -> anyhow::Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Asks the server to end and waits for it.
+    /// Sends SIGTERM and waits for the server to exit.
     pub(crate) fn terminate(mut self) -> anyhow::Result<()> {
         let pid = Pid::from_child(&self.child);
         rustix::process::kill_process(pid, Signal::TERM)?;
@@ -97,13 +97,13 @@ impl Server {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        bail!("a server outlived SIGTERM by 20 s")
+        bail!("the server did not exit within 20 s of SIGTERM")
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Both fail only when the process has been waited for already.
+        // Both calls fail only if the process was already reaped.
         if self.child.kill().is_ok() {
             drop(self.child.wait());
         }
@@ -113,7 +113,7 @@ impl Drop for Server {
 /// Returns the user and system time of all threads of a process, in steps of one clock tick.
 pub(crate) fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The command name may hold spaces: the fields proper begin after its closing bracket.
+    // The command name may contain spaces, so parse the fields after its closing parenthesis.
     let (_, fields) = stat.rsplit_once(')').context("malformed stat")?;
     let mut ticks = 0;
     for field in fields.split_whitespace().skip(11).take(2) {
@@ -131,15 +131,15 @@ pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     Ok(kib.parse::<u64>()? * 1024)
 }
 
-/// The processors' two halves, as taskset calls them.
+/// Splits the CPUs into two ranges in `taskset` syntax.
 pub(crate) fn halves() -> anyhow::Result<[String; 2]> {
     let count = std::thread::available_parallelism()?.get();
-    ensure!(count > 1, "one processor has no halves");
+    ensure!(count > 1, "--apart requires at least two CPUs");
     let half = count / 2;
     Ok([format!("0-{}", half - 1), format!("{half}-{}", count - 1)])
 }
 
-/// Keeps this process, and the threads that it starts, on these processors.
+/// Pins this process and its future threads to these CPUs.
 pub(crate) fn stay_on(processors: &str) -> anyhow::Result<()> {
     let me = std::process::id().to_string();
     let done = Command::new("taskset").args(["-c", "-p", processors, &me]).output()?;
@@ -147,7 +147,7 @@ pub(crate) fn stay_on(processors: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lifts the soft limit of open files to the hard one, for this process and those it starts.
+/// Raises the soft open-file limit to the hard limit, for this process and its children.
 pub(crate) fn raise_open_files() -> anyhow::Result<usize> {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };

@@ -1,4 +1,4 @@
-//! Publishes spread over all three nodes, beside etcd's puts and r-nacos's publishes.
+//! The `publish` scenario: writes spread over three nodes, compared with etcd and r-nacos.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::options::Options;
 use crate::overwrite;
 use crate::report::{self, LOAD_HEADER, Table, load_row};
 
-/// Connections of the open loop.
+/// Number of connections in open-loop mode.
 const OPEN_LOOP_CLIENTS: usize = 64;
-/// Before a window it is looked so often whether the others still work on what they were asked for:
-/// one of them takes seconds to forget the instances of clients that have gone.
+/// Interval for checking that all systems are idle before a window. One of them takes seconds to
+/// remove the instances of disconnected clients.
 const SETTLE: Duration = Duration::from_millis(500);
-/// Part of one processor that all may use when they are at rest.
+/// Total CPU usage, in cores, below which the systems count as idle.
 const REST: f64 = 0.1;
-/// Looks after which it goes on in any case.
+/// Maximum number of idle checks before continuing anyway.
 const LOOKS: usize = 40;
 
-/// One line of the table for each system.
+/// One workload. It produces one table row per system.
 struct Load {
     size: usize,
     clients: usize,
@@ -36,7 +36,7 @@ impl Load {
         }
     }
 
-    /// The ratio to reach, as the project has set it for values of 128 bytes.
+    /// Returns the target throughput ratio to a baseline. Targets exist only for 128-byte values.
     fn floor(&self, baseline: Kind) -> Option<f64> {
         let of = |etcd, rnacos| match baseline {
             Kind::Etcd => Some(etcd),
@@ -53,7 +53,7 @@ impl Load {
     }
 }
 
-/// Forms every wanted system, loads them by turns, prints one table.
+/// Starts each selected system, measures them in turn and prints one table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if let Some(seconds) = options.overwrite {
         return overwrite::run(options, seconds);
@@ -69,8 +69,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Measures each system once a round, one after the other, and takes the medians. A system that
-/// fails a window is named and goes on without it.
+/// Measures each system once per round and returns the medians. A failed window is reported and
+/// skipped.
 pub(crate) fn by_turns(
     clusters: &mut [Cluster],
     options: &Options,
@@ -91,7 +91,7 @@ pub(crate) fn by_turns(
     of_each.map(|(cluster, figures)| (cluster.kind, median_figures(figures))).collect()
 }
 
-/// Waits until all systems are at rest.
+/// Waits until all systems are idle.
 pub(crate) fn settle(clusters: &[Cluster]) {
     let cpu = || -> f64 {
         let spent = clusters.iter().filter_map(|cluster| cluster.spent().ok());
@@ -106,7 +106,7 @@ pub(crate) fn settle(clusters: &[Cluster]) {
     }
 }
 
-/// The systems that are wanted and can be started; the others are named with the reason.
+/// Starts the selected systems. Any that fail to start are reported and skipped.
 pub(crate) fn form(kinds: &[Kind], nodes: usize, options: &Options) -> Vec<Cluster> {
     let mut clusters = Vec::new();
     for kind in kinds {
@@ -121,8 +121,8 @@ pub(crate) fn form(kinds: &[Kind], nodes: usize, options: &Options) -> Vec<Clust
     clusters
 }
 
-/// One row for each system, baselines with what Quorate is to them: its rate as a part of theirs,
-/// or at a fixed rate its p99.
+/// Adds one row per system. A baseline's row shows Quorate's relative throughput, or its relative
+/// p99 at a fixed rate.
 pub(crate) fn add_rows(
     table: &mut Table,
     load: &str,

@@ -1,4 +1,4 @@
-//! Tables, and the line that says on what machine they were made.
+//! Prints the result tables and a description of the machine.
 
 use std::process::Command;
 
@@ -45,7 +45,7 @@ impl Table {
     }
 }
 
-/// The columns of a load: [`load_row`] fills them.
+/// Column headers for the rows from [`load_row`].
 pub(crate) const LOAD_HEADER: [&str; 11] = [
     "load",
     "system",
@@ -57,10 +57,11 @@ pub(crate) const LOAD_HEADER: [&str; 11] = [
     "fsync/1000",
     "RSS MiB",
     "errors",
-    "quorate is",
+    "quorate vs this",
 ];
 
-/// One system's row; `standing` says how Quorate compares, and is empty in its own row.
+/// Returns one system's row. `standing` compares Quorate with it, and is empty in Quorate's own
+/// row.
 pub(crate) fn load_row(load: &str, kind: Kind, figures: &Figures, standing: String) -> Vec<String> {
     vec![
         load.to_owned(),
@@ -77,7 +78,7 @@ pub(crate) fn load_row(load: &str, kind: Kind, figures: &Figures, standing: Stri
     ]
 }
 
-/// A ratio of which more is better, and how it stands to its floor.
+/// Formats a ratio where higher is better, and whether it meets its target.
 pub(crate) fn ratio(ratio: f64, floor: Option<f64>) -> String {
     match floor {
         Some(floor) if ratio >= floor => format!("{ratio:.2}x (floor {floor} met)"),
@@ -86,7 +87,7 @@ pub(crate) fn ratio(ratio: f64, floor: Option<f64>) -> String {
     }
 }
 
-/// A figure of which less is better, and how it stands to its ceiling.
+/// Formats a value where lower is better, and whether it meets its target.
 pub(crate) fn at_most(value: f64, digits: usize, ceiling: Option<f64>) -> String {
     match ceiling {
         Some(ceiling) if value <= ceiling => format!("{value:.digits$} (at most {ceiling}: met)"),
@@ -95,17 +96,17 @@ pub(crate) fn at_most(value: f64, digits: usize, ceiling: Option<f64>) -> String
     }
 }
 
-/// Says that a system is left out of a table, and why.
+/// Reports that a system is skipped, and why.
 pub(crate) fn skip(kind: Kind, why: &anyhow::Error) {
     println!("SKIP {}: {why:#}", kind.name());
 }
 
-/// Says what is going on, for the tables come late.
+/// Prints a progress line.
 pub(crate) fn progress(what: &str) {
     println!("... {what}");
 }
 
-/// The machine and the versions of all that is measured.
+/// Prints a description of the machine and the version of each system.
 pub(crate) fn machine(options: &Options, open_files: usize) {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

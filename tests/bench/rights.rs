@@ -1,8 +1,8 @@
-//! What it costs that rights count: reads at one node whose mode changes between `off` and `enforce`. Over HTTP
-//! and gRPC, with a handful of users and with many.
+//! The `rights` scenario: the cost of authorization for HTTP and gRPC reads, with few users and
+//! with many. One node switches between the `off` and `enforce` modes.
 //!
-//! Two equal nodes differ by more than this cost, and so does one node from second to second. So each turn
-//! compares short windows that follow each other, and the median of many turns is printed.
+//! The cost is smaller than the variation between identical nodes, or on one node over time. Each
+//! trial therefore compares short consecutive windows, and the median of many trials is printed.
 
 use std::process::Command;
 use std::time::Duration;
@@ -21,37 +21,43 @@ use crate::publish::settle;
 use crate::report::{self, Table};
 use crate::{decision, echo, get, http, nodes};
 
-/// Connections, each with one request at a time.
+/// Number of connections, each with one request in flight.
 const CLIENTS: usize = 64;
-/// The least part of the rate without rights.
+/// Target throughput, as a fraction of the throughput without authorization.
 const FLOOR: f64 = 0.97;
 const WINDOW: Duration = Duration::from_millis(150);
 const WARM_UP: Duration = Duration::from_millis(20);
-/// Turns for each round that is asked for.
+/// Number of trials for each of `--rounds`.
 const TURNS: usize = 30;
 const PASSWORD: &str = "of the benchmark";
-/// Of the node with many: users, roles, and permissions of each role.
+/// Size of the large data set: users, roles, and permissions per role.
 const USERS: usize = 10_000;
 const ROLES: usize = 1000;
 const PERMISSIONS: usize = 100;
-/// Users and roles that are sent at one time.
+/// Number of users or roles per import request.
 const AT_ONCE: usize = 500;
-/// Of no password.
+/// A placeholder bcrypt hash. These users never log in.
 const HASH: &str = "$2a$10$7EqJtq98hPqEX7fNZaFWoOhi5uJcGqGkQhUYgkVjaZQNiWf4dkW1W";
 
-/// Reads a second in the three windows of one turn.
+/// Reads per second in the three windows of one trial.
 struct Turn {
     enforced: f64,
     /// The same requests under `off`.
     off: f64,
-    /// Under `off` and without a token: less for the load to send, too.
+    /// Under `off` and without a token, which also makes the requests smaller.
     bare: f64,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     decision::run();
-    let mut table =
-        Table::new(&["load", "ops/s", "of off, same requests", "95 %", "of off, no token", "95 %"]);
+    let mut table = Table::new(&[
+        "load",
+        "ops/s",
+        "vs off, same requests",
+        "95% CI",
+        "vs off, no token",
+        "95% CI",
+    ]);
     for (name, is_crowded) in [("1 permission", false), ("100 000 permissions", true)] {
         let cluster = Cluster::form(Kind::Quorate, 1, options)?;
         get::fill(&cluster, 0..options.keys, echo::BODY_BYTES)?;
@@ -70,7 +76,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         }
     }
     table.print(&format!(
-        "get under enforce: 128 B from a single node, {CLIENTS} clients, medians of {} turns with windows of {WINDOW:?}",
+        "get under enforce: 128 B from a single node, {CLIENTS} clients, medians of {} trials \
+         with windows of {WINDOW:?}",
         options.rounds * TURNS
     ));
     Ok(())
@@ -100,10 +107,11 @@ fn turns(
             (&mut turn.enforced, &["enforce", "--anyway"], token),
             (&mut turn.bare, &["off"], ""),
         ];
-        // Each has each place equally often.
+        // Rotate the order so that each window takes each position equally often.
         windows.rotate_left(number % 3);
         for (found, mode, token) in windows {
-            // Each follows a change of the mode, which leaves the node work: else `off` would often follow none.
+            // A mode change causes work on the node, so force one before every window, including
+            // consecutive `off` windows.
             administer(cluster, "auth", &["observe"])?;
             administer(cluster, "auth", mode)?;
             *found = rate(cluster, dialect, token, options)?;
@@ -113,7 +121,7 @@ fn turns(
     (0..options.rounds * TURNS).map(turn).collect()
 }
 
-/// Reads a second in one window.
+/// Returns the reads per second in one window.
 fn rate(cluster: &Cluster, dialect: &str, token: &str, options: &Options) -> anyhow::Result<f64> {
     let plan = Plan { warm_up: WARM_UP, window: WINDOW, ..options.plan(CLIENTS, None) };
     let (keys, work, token) = (options.keys, Work::Get(echo::BODY_BYTES), token.to_owned());
@@ -128,7 +136,7 @@ fn rate(cluster: &Cluster, dialect: &str, token: &str, options: &Options) -> any
     Ok(window.figures().rate)
 }
 
-/// Runs a command of the command line as the node's operator.
+/// Runs a CLI command with the node's operator key.
 fn administer(cluster: &Cluster, group: &str, words: &[&str]) -> anyhow::Result<()> {
     let mut command = Command::new(nodes::program());
     command.args([group, "--server", &format!("http://{}", cluster.address(0)?), "--data-dir"]);
@@ -138,7 +146,7 @@ fn administer(cluster: &Cluster, group: &str, words: &[&str]) -> anyhow::Result<
     Ok(())
 }
 
-/// Gives a node many users, roles and permissions, none of which is of who reads.
+/// Imports many users, roles and permissions that are unrelated to the benchmark's user.
 fn crowd(cluster: &Cluster) -> anyhow::Result<()> {
     let address = cluster.address(0)?;
     let key = std::fs::read_to_string(cluster.data_dir(0).join("operator.key"))?;
@@ -148,7 +156,7 @@ fn crowd(cluster: &Cluster) -> anyhow::Result<()> {
             let body = json!({"import": {kind: some}}).to_string();
             let request = http::post(address, "/quorate/v1/access", &header, &body);
             let (status, text) = exchange(address, &request, Duration::from_secs(60))?;
-            ensure!(status == 200, "the import answered {status}: {text}");
+            ensure!(status == 200, "import returned HTTP {status}: {text}");
         }
         Ok(())
     };
@@ -166,13 +174,13 @@ fn crowd(cluster: &Cluster) -> anyhow::Result<()> {
     send((0..USERS).map(user).collect(), "users")
 }
 
-/// Has rights count at a node, and logs somebody in who may read.
+/// Enforces authorization and returns the access token of a user with read permission.
 fn guard(cluster: &Cluster) -> anyhow::Result<String> {
     let address = cluster.address(0)?;
     let file = cluster.data_dir(0).join("password-of-the-benchmark");
     std::fs::write(&file, PASSWORD)?;
     let run = |group, words: &[&str]| administer(cluster, group, words);
-    let path = file.to_str().context("a path that is text")?;
+    let path = file.to_str().context("the password file path is not UTF-8")?;
     run("user", &["add", "keeper", "--admin", "--generate"])?;
     run("user", &["add", "bench", "--password-file", path])?;
     run("role", &["grant", "reader", &format!("public:{}:config/*", http::GROUP), "r"])?;
@@ -182,6 +190,6 @@ fn guard(cluster: &Cluster) -> anyhow::Result<String> {
     let request = http::post(address, "/nacos/v1/auth/users/login", "", &form);
     let (status, text) = exchange(address, &request, Duration::from_secs(5))?;
     let token = text.split_once("\"accessToken\":\"").and_then(|(_, rest)| rest.split_once('"'));
-    let (token, _) = token.with_context(|| format!("login answered {status}: {text}"))?;
+    let (token, _) = token.with_context(|| format!("login returned HTTP {status}: {text}"))?;
     Ok(token.to_owned())
 }

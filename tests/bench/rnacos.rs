@@ -1,4 +1,4 @@
-//! How nodes of r-nacos are started. It speaks the same HTTP paths; its writes are not fsynced.
+//! Launch commands for r-nacos nodes. r-nacos has the same HTTP API, but does not fsync its writes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -8,18 +8,19 @@ use anyhow::Context as _;
 use crate::cluster::free_ports;
 use crate::process::Launch;
 
-/// The binary that `RNACOS_BIN` names.
+/// Returns the path in `RNACOS_BIN`.
 pub(crate) fn program() -> anyhow::Result<std::ffi::OsString> {
     std::env::var_os("RNACOS_BIN").context("RNACOS_BIN is not set")
 }
 
-/// One launch for each node; the first founds the cluster, the others join it.
+/// Returns the HTTP addresses and launch commands. The first node bootstraps the cluster and the
+/// others join.
 pub(crate) fn launches(
     count: usize,
     directory: &Path,
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
     let program = program()?;
-    // It listens on every address, so a port must be free on all of them.
+    // r-nacos listens on all addresses, so each port must be free on all of them.
     let ports = free_ports(Ipv4Addr::UNSPECIFIED, 2 * count)?;
     let (http_ports, grpc_ports) = ports.split_at_checked(count).context("two ports a node")?;
     let founder = format!("127.0.0.1:{}", grpc_ports.first().context("no node")?);

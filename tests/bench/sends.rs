@@ -1,5 +1,6 @@
-//! The least that answering held polls can cost: at a publish, one `send` of ready bytes for each, in a loop.
-//! No task is woken and no header is written. What a server takes beyond this is its own.
+//! Baseline for the minimum cost of completing long polls: on a publish, a loop calls `send` once
+//! per poll with a prebuilt response. It wakes no task and formats no header, so any additional
+//! cost is a server's own overhead.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +10,7 @@ use std::thread;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 
-/// As long as the answer to a poll of one key.
+/// The same size as a real response to a long poll on one key.
 const CHANGED: &[u8] = b"HTTP/1.1 200 OK\r\npragma: no-cache\r\nexpires: Thu, 01 Jan 1970 00:00:00 GMT\r\n\
     cache-control: no-cache,no-store\r\ncontent-length: 33\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n\
     shared-by-all%02DEFAULT_GROUP%01\n";
@@ -19,10 +20,10 @@ const STACK_BYTES: usize = 64 * 1024;
 
 type Held = Mutex<Vec<Arc<TcpStream>>>;
 
-/// Serves until killed; the first line on standard output is the address.
+/// Serves until killed. Prints the listen address as the first line of stdout.
 pub(crate) fn serve() -> anyhow::Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    // The standard library's queue is too short for thousands that connect at once.
+    // The default listen backlog is too small for thousands of simultaneous connections.
     rustix::net::listen(&listener, i32::MAX)?;
     writeln!(std::io::stdout(), "{}", listener.local_addr()?)?;
     let held = Arc::<Held>::default();
@@ -30,7 +31,7 @@ pub(crate) fn serve() -> anyhow::Result<()> {
         let (stream, _) = listener.accept()?;
         stream.set_nodelay(true)?;
         let held = Arc::clone(&held);
-        // A connection that breaks is the client's business.
+        // The client reports connection errors.
         let serve = move || drop(answer(&Arc::new(stream), &held));
         thread::Builder::new().stack_size(STACK_BYTES).spawn(serve)?;
     }
@@ -46,13 +47,13 @@ fn answer(stream: &Arc<TcpStream>, held: &Held) -> anyhow::Result<()> {
         }
         (&**stream).write_all(PUBLISHED)?;
         for poll in std::mem::take(&mut *held.lock()) {
-            // The benchmark counts who got no answer.
+            // The client counts missing responses.
             drop((&*poll).write_all(CHANGED));
         }
     }
 }
 
-/// Reads one request, and gives its first line.
+/// Reads one request and returns its request line.
 fn next_request(requests: &mut BufReader<&TcpStream>) -> anyhow::Result<String> {
     let mut lines = requests.lines();
     let first = lines.next().context("the connection has ended")??;

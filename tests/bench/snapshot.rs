@@ -1,5 +1,5 @@
-//! Publishes while every node builds a snapshot of a large state, beside the same publishes
-//! without; and what the data directories have grown to.
+//! The `snapshot` scenario: publish latency with and without concurrent snapshots of a large state,
+//! and the resulting disk usage.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,21 +17,21 @@ use crate::measure::{Figures, Window, median, median_figures};
 use crate::options::Options;
 use crate::report::{self, LOAD_HEADER, Table, at_most, load_row};
 
-/// Bytes of one large content.
+/// Size of each config in the large state.
 const CONTENT_BYTES: usize = 64 * 1024;
-/// Connections of the open loop.
+/// Number of connections in open-loop mode.
 const CLIENTS: usize = 64;
-/// The most that a snapshot may stretch the p99 of publishes.
+/// Target for the ratio of p99 publish latency with and without snapshots.
 const CEILING: f64 = 3.0;
-/// A snapshot of some gigabytes at the paced rate.
+/// Timeout for a rate-limited snapshot of several gigabytes.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Prints one table of latencies and one line about disk.
+/// Prints a latency table and a disk usage table.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut cluster = Cluster::form(Kind::Quorate, 3, options)?;
     let count = options.state_mib * 1024 * 1024 / CONTENT_BYTES as u64;
     report::progress(&format!("writing {} MiB in {count} configs", options.state_mib));
-    // Over and over, until ten times what a snapshot is taken after has been written.
+    // Overwrite the state repeatedly. By default this writes ten times the snapshot threshold.
     let passes = options.written_mib.div_ceil(options.state_mib.max(1)).max(1);
     for pass in 0..passes {
         fill(&cluster, count, pass)?;
@@ -43,7 +43,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         cluster.all_alive()?;
         report::progress("publish without a snapshot");
         without.push(measure(&cluster, options)?.figures());
-        report::progress("publish while all three nodes build one");
+        report::progress("publish while all three nodes build snapshots");
         let (figures, seconds) = while_building(&cluster, options)?;
         during.push(figures);
         took.push(seconds);
@@ -76,8 +76,8 @@ fn measure(cluster: &Cluster, options: &Options) -> anyhow::Result<Window> {
     load::run(&plan, &fleet, || cluster.spent())
 }
 
-/// One window with snapshots under way from its beginning to its end, and the seconds that the
-/// first snapshot took.
+/// Measures one window while snapshots are built continuously. Also returns the duration of the
+/// first snapshot in seconds.
 fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figures, f64)> {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -91,7 +91,7 @@ fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figur
                         let begun = Instant::now();
                         let request = http::post(address, "/quorate/v1/cluster/snapshot", "", "");
                         let (status, text) = control::exchange(address, &request, PATIENCE)?;
-                        ensure!(status == 200, "snapshot answered {status}: {text}");
+                        ensure!(status == 200, "snapshot request returned HTTP {status}: {text}");
                         first.get_or_insert(begun.elapsed().as_secs_f64());
                     }
                     first.context("no snapshot was built")
@@ -108,7 +108,7 @@ fn while_building(cluster: &Cluster, options: &Options) -> anyhow::Result<(Figur
     })
 }
 
-/// Contents that hardly compress, through 16 connections over all nodes.
+/// Publishes poorly compressible content through 16 connections spread over all nodes.
 fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
     const WRITERS: usize = 16;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -120,12 +120,12 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
             writers.spawn(async move {
                 let mut connection = Connection::new(address);
                 for number in (writer as u64..count).step_by(WRITERS) {
-                    // Keys apart from those of the load.
+                    // Avoid the keys of the measured load.
                     let key = data_id(1_000_000 + number);
                     let request = http::publish(address, &key, &noise(number + pass * count));
                     connection.send(&request).await?;
                     let (answer, body) = connection.receive().await?;
-                    ensure!(body == b"true", "publish answered {}", answer.status);
+                    ensure!(body == b"true", "publish returned HTTP {}", answer.status);
                 }
                 Ok(())
             });
@@ -137,7 +137,7 @@ fn fill(cluster: &Cluster, count: u64, pass: u64) -> anyhow::Result<()> {
     })
 }
 
-/// Letters and digits drawn by an xorshift.
+/// Returns pseudorandom URL-safe characters from an xorshift generator.
 fn noise(seed: u64) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut state = (seed + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -155,13 +155,14 @@ fn noise(seed: u64) -> String {
     text
 }
 
-/// As the disk counts: a preallocated file by its blocks.
+/// Returns the disk usage of a directory in allocated blocks, converted to bytes. Includes
+/// preallocated space.
 fn bytes_under(dir: &Path) -> anyhow::Result<u64> {
     use std::os::unix::fs::MetadataExt as _;
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        // What is deleted meanwhile takes no space.
+        // Skip files that were deleted during the scan.
         let Ok(about) = entry.metadata() else { continue };
         bytes += if about.is_dir() { bytes_under(&entry.path())? } else { about.blocks() * 512 };
     }

@@ -1,5 +1,5 @@
-//! From exec to the first correct read, and the memory after it: empty, with many configs, and a
-//! whole cluster that was killed.
+//! The `start` scenario: time to the first correct read and memory usage, for an empty node, a node
+//! with many configs, and a cluster that was killed.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use crate::options::Options;
 use crate::report::{self, Table, at_most};
 use crate::wait;
 
-/// Bytes of one content.
+/// Size of each config.
 const CONTENT_BYTES: usize = 100;
-/// How long a start may take before it counts as failed.
+/// Startup timeout.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// After the first read, before memory is read: what a start frees has been given back by then.
+/// Delay before reading memory usage, so that memory freed after startup is returned to the OS.
 const SETTLE: Duration = Duration::from_secs(3);
-/// Memory of an empty node: 25 MB, and the 26 MB of openraft's statistics tables.
+/// Target memory of an empty node: 25 MB plus 26 MB for openraft's statistics tables.
 const EMPTY_CEILING_MB: f64 = 51.0;
 
 /// Prints one table for single nodes and one for whole clusters.
@@ -27,7 +27,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "system",
         "exec to first read ms",
         "RSS MB",
-        "bytes per config over key and content",
+        "overhead bytes per config",
     ]);
     let mut clusters = Table::new(&[
         "system",
@@ -53,7 +53,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         }
     }
     table.print("start: medians over the rounds");
-    clusters.print("start: three nodes killed at once, started again together");
+    clusters.print("start: three nodes killed and restarted together");
     Ok(())
 }
 
@@ -68,7 +68,7 @@ fn singles(kind: Kind, options: &Options, table: &mut Table) -> anyhow::Result<(
         String::new(),
     ]);
     if kind == Kind::Etcd {
-        // Its start says nothing about configs; the empty one is the reference.
+        // etcd is a baseline only for the empty start.
         return Ok(());
     }
     let (full_ms, full_rss) = full_starts(kind, options)?;
@@ -85,7 +85,7 @@ fn singles(kind: Kind, options: &Options, table: &mut Table) -> anyhow::Result<(
     Ok(())
 }
 
-/// Median time and memory of a single node that starts over an empty directory.
+/// Returns the median startup time and memory of an empty node.
 fn empty_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     let mut times = Vec::new();
     let mut sizes = Vec::new();
@@ -100,7 +100,7 @@ fn empty_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     Ok((median(times.into_iter()), median(sizes.into_iter())))
 }
 
-/// Median time and memory of a single node that starts over many configs.
+/// Returns the median startup time and memory of a node with many configs.
 fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     report::progress(&format!("{}, publishing {} configs", kind.name(), options.configs));
     let mut cluster = Cluster::form(kind, 1, options)?;
@@ -120,7 +120,8 @@ fn full_starts(kind: Kind, options: &Options) -> anyhow::Result<(f64, f64)> {
     Ok((median(times.into_iter()), median(sizes.into_iter())))
 }
 
-/// Publishes, kills all three nodes at once, starts them again: times from the first exec.
+/// Loads configs, then kills and restarts all three nodes. Times are measured from the first
+/// process start.
 fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String>> {
     report::progress(&format!("{}, three nodes, {} configs", kind.name(), options.configs));
     let mut cluster = Cluster::form(kind, 3, options)?;
@@ -163,7 +164,7 @@ fn restarted_cluster(kind: Kind, options: &Options) -> anyhow::Result<Vec<String
     ])
 }
 
-/// From exec until a node answers a read with this content, or with "no such config" for `None`.
+/// Returns the time from process start until a read returns `expected` (`None` means not found).
 fn first_read(
     cluster: &mut Cluster,
     node: usize,

@@ -1,13 +1,13 @@
-//! Waiting for a state with a deadline.
+//! Polls for a condition with a timeout.
 
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
 
-/// Tries again every millisecond until `attempt` yields something.
+/// Calls `attempt` every millisecond until it returns a value.
 ///
 /// # Errors
-/// When it has yielded nothing for as long as `patience`.
+/// Fails if `attempt` fails or returns no value within `patience`.
 pub(crate) fn until<T>(
     what: &str,
     patience: Duration,
@@ -19,7 +19,7 @@ pub(crate) fn until<T>(
             return Ok(found);
         }
         if Instant::now() >= deadline {
-            bail!("waited {patience:?} for {what}");
+            bail!("timed out after {patience:?} waiting for {what}");
         }
         std::thread::sleep(Duration::from_millis(1));
     }

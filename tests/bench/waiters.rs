@@ -1,4 +1,4 @@
-//! Thousands of clients that hold one long poll each, on connections of their own.
+//! Thousands of clients, each holding one long poll on its own connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,23 +14,24 @@ use tokio::task::JoinSet;
 use crate::http::{Connection, listen};
 use crate::wait;
 
-/// Connections that one thread opens at a time: a listen backlog is finite.
+/// Maximum number of concurrent connection attempts per thread, to avoid overflowing the listen
+/// backlog.
 const CONNECTING: usize = 64;
 
-/// What the waiters listen to.
+/// The key that each waiter watches.
 #[derive(Clone, Copy)]
 pub(crate) enum Ask {
-    /// A key of its own for each, which does not exist and never will.
+    /// A separate key per waiter that never exists.
     OwnAbsentKey(SocketAddr),
-    /// The same key for all, in the state of the content `first + round`.
+    /// One key for all waiters, with the MD5 of content number `first + round`.
     SharedKey { address: SocketAddr, first: u64 },
 }
 
 impl Ask {
-    /// The data id of the shared key.
+    /// The data ID of the shared key.
     pub(crate) const SHARED_KEY: &'static str = "shared-by-all";
 
-    /// A numbered content of the shared key.
+    /// Returns the shared key's content with this number.
     pub(crate) fn shared_content(number: u64) -> String {
         format!("content-{number}")
     }
@@ -64,13 +65,13 @@ struct Counts {
 pub(crate) struct Waiters {
     count: u64,
     counts: Arc<Counts>,
-    /// How many rounds of polls may have been sent; waiters end when it closes.
+    /// Number of rounds that the waiters may send. They exit when the channel closes.
     rounds: Option<watch::Sender<u64>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Waiters {
-    /// Starts the waiters, which connect when they are armed for the first time.
+    /// Starts the waiters. They connect when first armed.
     pub(crate) fn open(ask: Ask, count: usize, threads: usize) -> anyhow::Result<Self> {
         let (sender, receiver) = watch::channel(0);
         let counts = Arc::new(Counts::default());
@@ -97,17 +98,17 @@ impl Waiters {
         })
     }
 
-    /// Answers so far, over all rounds.
+    /// Returns the number of responses over all rounds.
     pub(crate) fn answered(&self) -> u64 {
         self.counts.answered.load(Ordering::Acquire)
     }
 
-    /// Polls that ended without a proper answer.
+    /// Returns the number of long polls that failed.
     pub(crate) fn failed(&self) -> u64 {
         self.counts.failed.load(Ordering::Acquire)
     }
 
-    /// When the latest answer came.
+    /// Returns the time of the latest response.
     pub(crate) fn last_answer(&self) -> Option<Instant> {
         *self.counts.last_answer.lock()
     }
@@ -117,7 +118,7 @@ impl Drop for Waiters {
     fn drop(&mut self) {
         self.rounds = None;
         for thread in self.threads.drain(..) {
-            // A panic there has been printed; the counts then never fit and end the measurement.
+            // A panic was already printed, and the missing counts fail the measurement.
             drop(thread.join());
         }
     }
@@ -141,7 +142,7 @@ async fn hold_all(
                 outcome = work => if outcome.is_err() {
                     counts.failed.fetch_add(1, Ordering::AcqRel);
                 },
-                // The value changes with every round; only the closing ends the task.
+                // The value changes every round. Exit only when the channel closes.
                 _ = closed.wait_for(|_| false) => {}
             }
         });
@@ -149,7 +150,7 @@ async fn hold_all(
     while tasks.join_next().await.is_some() {}
 }
 
-/// Sends the poll of each round as soon as it may, and waits for the answer.
+/// Sends each round's long poll when the round is armed, and waits for the response.
 async fn hold(
     ask: Ask,
     index: usize,
@@ -169,7 +170,10 @@ async fn hold(
         counts.armed.fetch_add(1, Ordering::AcqRel);
         let (answer, _) = connection.receive().await?;
         let now = Instant::now();
-        ensure!(answer.status == 200 && answer.length > 0, "not an answer of a change");
+        ensure!(
+            answer.status == 200 && answer.length > 0,
+            "the long-poll response reports no change"
+        );
         {
             let mut last = counts.last_answer.lock();
             *last = (*last).max(Some(now));

@@ -1,5 +1,5 @@
-//! One connection as the clients from 2.0 on have it. It writes JSON as text and reads only what it
-//! needs: what the load costs is no server's, and all run on the same cores.
+//! A minimal Nacos 2.x gRPC client. It formats JSON directly and parses only the fields it needs,
+//! because it shares CPU cores with the servers.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -21,16 +21,16 @@ use wire::{Any, Metadata, Payload};
 
 use crate::http::GROUP;
 
-/// How often the setup is tried: a node that has just started closes the first.
+/// Number of setup attempts. A node that has just started may close the first connection.
 const TRIES: u32 = 5;
 
 pub(crate) struct Caller {
     lane: Lane,
-    /// Who asks; empty: nobody says.
+    /// Access token. Empty for anonymous requests.
     token: String,
 }
 
-/// A payload as a message of gRPC.
+/// Encodes a payload as a length-prefixed gRPC message.
 fn message(kind: &str, body: String, token: &str) -> Vec<u8> {
     let token = Some(token).filter(|token| !token.is_empty());
     let metadata = Metadata {
@@ -54,7 +54,7 @@ fn read(message: Bytes) -> anyhow::Result<(String, Bytes)> {
     Ok((kind, payload.body.context("no body")?.value))
 }
 
-/// What is read of an answer.
+/// The response fields that the benchmark reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Answer<'a> {
@@ -65,15 +65,15 @@ struct Answer<'a> {
     md5: Option<Cow<'a, str>>,
 }
 
-/// What a server told a client.
+/// A push from the server.
 pub(crate) struct Push {
     kind: String,
     id: String,
-    /// The highest in the list of a service.
+    /// The highest port in a pushed instance list.
     pub(crate) port: Option<u64>,
 }
 
-/// What is read of it.
+/// The push fields that the benchmark reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Pushed<'a> {
@@ -93,7 +93,7 @@ struct Host {
 }
 
 impl Caller {
-    /// Connects and sets the connection up.
+    /// Connects and sends the connection setup request.
     pub(crate) async fn set_up(address: SocketAddr) -> anyhow::Result<Self> {
         let setup = r#"{"clientVersion":"Bench:v1","abilityTable":{},
             "labels":{"source":"sdk","module":"config","AppName":"bench"}}"#;
@@ -101,7 +101,7 @@ impl Caller {
         for _ in 0..TRIES {
             let lane = Lane::open(address, &setup).await?;
             let mut caller = Self { lane, token: String::new() };
-            // Some servers take the setup in beside the next request.
+            // Some servers process the setup concurrently with the next request.
             for _ in 0..TRIES {
                 if caller.check_health().await.is_ok() {
                     return Ok(caller);
@@ -109,15 +109,15 @@ impl Caller {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
-        anyhow::bail!("the setup was not taken")
+        anyhow::bail!("the server did not accept the connection setup")
     }
 
-    /// Says who asks from now on.
+    /// Sets the access token for later requests.
     pub(crate) fn show(&mut self, token: &str) {
         token.clone_into(&mut self.token);
     }
 
-    /// Asks, and gives how many bytes of content the answer has, and their md5.
+    /// Sends a request and returns the length and MD5 of the response's content.
     async fn ask(&mut self, kind: &str, body: String) -> anyhow::Result<(Option<usize>, String)> {
         let (_, answer) = read(self.lane.ask(&message(kind, body, &self.token)).await?)?;
         let Answer { result_code, content, md5 } = serde_json::from_slice(&answer)?;
@@ -129,14 +129,14 @@ impl Caller {
         self.ask("HealthCheckRequest", "{}".to_owned()).await.map(drop)
     }
 
-    /// `content` is text that JSON has as it is.
+    /// Publishes a config. `content` must not need JSON escaping.
     pub(crate) async fn publish(&mut self, key: &str, content: &str) -> anyhow::Result<()> {
         let body =
             format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":"","content":"{content}"}}"#);
         self.ask("ConfigPublishRequest", body).await.map(drop)
     }
 
-    /// Reads a value of so many bytes, which was written over HTTP, and gives its md5.
+    /// Reads a config, checks that it has `size` bytes and returns its MD5.
     pub(crate) async fn get(&mut self, key: &str, size: usize) -> anyhow::Result<String> {
         let body = format!(r#"{{"dataId":"{key}","group":"{GROUP}","tenant":""}}"#);
         let (length, md5) = self.ask("ConfigQueryRequest", body).await?;
@@ -144,7 +144,7 @@ impl Caller {
         Ok(md5)
     }
 
-    /// Listens to a key of the group that HTTP writes to, of which it has this.
+    /// Listens to a config with the given client MD5.
     pub(crate) async fn listen(&mut self, key: &str, md5: &str) -> anyhow::Result<()> {
         let body = format!(
             r#"{{"listen":true,"configListenContexts":[{{"dataId":"{key}","group":"{GROUP}","tenant":"","md5":"{md5}"}}]}}"#
@@ -152,7 +152,7 @@ impl Caller {
         self.ask("ConfigBatchListenRequest", body).await.map(drop)
     }
 
-    /// Registers an instance of a service: in the place of the one it had.
+    /// Registers an instance, replacing this connection's previous instance of the service.
     pub(crate) async fn register(&mut self, service: &str, port: u16) -> anyhow::Result<()> {
         let body = format!(
             r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"10.2.2.2","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{}}}}}}"#
@@ -168,7 +168,7 @@ impl Caller {
         self.ask("SubscribeServiceRequest", body).await.map(drop)
     }
 
-    /// The next push; may be dropped and called again.
+    /// Waits for the next push. Cancel safe.
     pub(crate) async fn next_push(&mut self) -> anyhow::Result<Push> {
         let (kind, body) = read(self.lane.told().await?)?;
         let Pushed { request_id, service_info } = serde_json::from_slice(&body)?;
@@ -177,7 +177,7 @@ impl Caller {
         Ok(Push { kind, id, port })
     }
 
-    /// Acknowledges a push; true for one of a change.
+    /// Acknowledges a push. Returns true if it is a config change notification.
     pub(crate) async fn acknowledge(&mut self, push: &Push) -> anyhow::Result<bool> {
         let answer = format!(r#"{{"resultCode":200,"requestId":"{}"}}"#, push.id);
         self.lane.say(&message(&push.kind.replace("Request", "Response"), answer, "")).await?;

@@ -1,5 +1,5 @@
-//! One HTTP/2 connection, written by hand: frames that are the same each time, and no task or
-//! queue between a call and its socket. Tonic's client costs several times what the servers do.
+//! A minimal HTTP/2 client with pre-encoded headers and no task or queue between a call and its
+//! socket. tonic's client would use several times more CPU than the servers.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -20,36 +20,37 @@ const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// The stream that stays open.
+/// ID of the long-lived bidirectional stream.
 const STREAM: u32 = 1;
-/// `:method` POST, `:scheme` http, `:authority`, `:path`, and fields that the first head enters into
-/// the server's table, as real clients do: the newest is 62, one byte.
+/// HPACK header blocks: `:method` POST, `:scheme` http, `:authority`, `:path` and other fields.
+/// Like real clients, the first requests add fields to the dynamic table, and later ones refer to
+/// them with one byte each (62 is the newest entry).
 const FIRST: &[u8] = b"\x83\x86\x41\x09localhost\x04\x20/BiRequestStream/requestBiStream\
     \x40\x02te\x08trailers\x5f\x10application/grpc\x7a\x05bench";
 const SECOND: &[u8] = b"\x83\x86\xc1\x44\x10/Request/request\xc1\xc0\xbf";
 const LATER: &[u8] = b"\x83\x86\xc2\xbe\xc1\xc0\xbf";
 
-/// See the module.
+/// One HTTP/2 connection with a bidirectional stream and unary calls.
 pub(super) struct Lane {
     socket: TcpStream,
     read: BytesMut,
     write: BytesMut,
-    /// Of the next request.
+    /// Stream ID of the next request.
     next: u32,
-    /// Messages of the open stream that were read while waiting for something else.
+    /// Pushes that arrived while waiting for a unary response.
     told: VecDeque<Bytes>,
-    /// The beginning of a message, which goes on in the next frame: none here is so long that
-    /// another comes between.
+    /// A partial message that continues in the next frame. Messages here are too short to be
+    /// interleaved with another stream's.
     begun: BytesMut,
 }
 
 impl Lane {
-    /// Connects, and opens the stream with its first message.
+    /// Connects, opens the bidirectional stream and sends its first message.
     pub(super) async fn open(address: SocketAddr, first: &[u8]) -> anyhow::Result<Self> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         let mut write = BytesMut::from(&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..]);
-        // Windows so large that they last for a measurement.
+        // Make the flow-control windows large enough for a whole measurement.
         frame(&mut write, SETTINGS, 0, 0, &[0, 4, 0x7f, 0xff, 0xff, 0xff]);
         frame(&mut write, WINDOW_UPDATE, 0, 0, &[0x7f, 0xf0, 0, 0]);
         frame(&mut write, HEADERS, END_HEADERS, STREAM, FIRST);
@@ -59,13 +60,13 @@ impl Lane {
         Ok(lane)
     }
 
-    /// Says something on the open stream.
+    /// Sends a message on the bidirectional stream.
     pub(super) async fn say(&mut self, message: &[u8]) -> anyhow::Result<()> {
         frame(&mut self.write, DATA, 0, STREAM, message);
         self.flush().await
     }
 
-    /// One request and its answer.
+    /// Sends a unary request and returns the response.
     pub(super) async fn ask(&mut self, message: &[u8]) -> anyhow::Result<Bytes> {
         let stream = self.next;
         self.next += 2;
@@ -78,13 +79,15 @@ impl Lane {
             match self.receive().await? {
                 (id, Some(message)) if id == stream => answer = Some(message),
                 (STREAM, Some(message)) => self.told.push_back(message),
-                (id, None) if id == stream => return answer.context("no answer"),
+                (id, None) if id == stream => {
+                    return answer.context("the stream ended without a response");
+                }
                 _ => {}
             }
         }
     }
 
-    /// The next message of the open stream; may be dropped and called again.
+    /// Waits for the next message on the bidirectional stream. Cancel safe.
     pub(super) async fn told(&mut self) -> anyhow::Result<Bytes> {
         if let Some(message) = self.told.pop_front() {
             return Ok(message);
@@ -100,7 +103,7 @@ impl Lane {
         Ok(self.socket.write_all_buf(&mut self.write).await?)
     }
 
-    /// A message of a stream, or the stream's end.
+    /// Returns a stream ID and its next message, or `None` at the end of that stream.
     async fn receive(&mut self) -> anyhow::Result<(u32, Option<Bytes>)> {
         loop {
             while let Some((kind, flags, stream, payload)) = take(&mut self.read) {
@@ -114,14 +117,14 @@ impl Lane {
                     HEADERS if flags & END_STREAM != 0 => return Ok((stream, None)),
                     SETTINGS if flags & ACK == 0 => frame(&mut self.write, SETTINGS, ACK, 0, &[]),
                     PING if flags & ACK == 0 => frame(&mut self.write, PING, ACK, 0, &payload),
-                    GOAWAY | RST_STREAM => bail!("the server ended it"),
+                    GOAWAY | RST_STREAM => bail!("the server sent GOAWAY or RST_STREAM"),
                     _ => {}
                 }
             }
-            // Acknowledgements; with nothing to write this is ready at once.
+            // Send any pending acknowledgments.
             self.flush().await?;
             if self.socket.read_buf(&mut self.read).await? == 0 {
-                bail!("the connection ended");
+                bail!("the server closed the connection");
             }
         }
     }
@@ -144,7 +147,7 @@ fn take(input: &mut BytesMut) -> Option<(u8, u8, u32, Bytes)> {
     Some((kind, flags, u32::from_be_bytes([a, b, c, d]), input.split_to(length).freeze()))
 }
 
-/// A message without the five bytes before it.
+/// Takes one complete gRPC message from the buffer, without its five-byte prefix.
 fn whole(begun: &mut BytesMut) -> Option<Bytes> {
     let (&[_, a, b, c, d], rest) = begun.split_first_chunk::<5>()?;
     let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;

@@ -1,5 +1,5 @@
-//! The crates can be read from any file on: a type has its name for itself, and in `crates/core` and `crates/raft`
-//! no file needs one that needs it.
+//! Checks that type names are unique, and that `crates/core` and `crates/raft` have no import
+//! cycles between files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,11 +7,12 @@ use super::{File, assert_none, files};
 
 const CRATES: &[&str] = &["crates/core/src/", "crates/raft/src/"];
 
-/// One thread, what it writes, and how it begins anew.
+/// The one allowed cycle: the disk writer thread, the tree that it writes, and the tree's rebuild.
 const KNOWN: &[&str] =
     &["core::store::disk::rebuild", "core::store::disk::tree", "core::store::disk::writer"];
 
-/// A file as a module, `raft::peer::codec`, and its code without comments and unit tests.
+/// Returns a file's module path, such as `raft::peer::codec`, and its code without comments and
+/// unit tests.
 fn module(file: &File, crates: &[&str]) -> Option<(String, String)> {
     let is_ours = file.is_source() && crates.iter().any(|sources| file.path.starts_with(sources));
     if !is_ours || file.path.contains("/tests") {
@@ -25,11 +26,15 @@ fn module(file: &File, crates: &[&str]) -> Option<(String, String)> {
 
 fn modules(crates: &[&str]) -> BTreeMap<String, String> {
     let modules: BTreeMap<_, _> = files().iter().filter_map(|file| module(file, crates)).collect();
-    assert!(modules.len() > 100, "only {} modules: are they found?", modules.len());
+    assert!(
+        modules.len() > 100,
+        "found only {} modules; the source scan may be broken",
+        modules.len()
+    );
     modules
 }
 
-/// `a::{b::C, d}` as `a::b::C` and `a::d`.
+/// Expands the use tree `a::{b::C, d}` to `a::b::C` and `a::d`.
 fn expand(tree: &str, into: &mut Vec<String>) {
     let Some((before, inside)) = tree.split_once('{') else {
         into.extend(tree.split_whitespace().next().map(str::to_owned));
@@ -46,7 +51,8 @@ fn expand(tree: &str, into: &mut Vec<String>) {
     }
 }
 
-/// What a module names of its own crate, from the crate's name on.
+/// Returns the paths within its own crate that a module refers to, each starting with the crate
+/// name.
 fn named(module: &str, code: &str) -> Vec<String> {
     let mut names = Vec::new();
     let statements = code.split(';').filter_map(|it| it.rsplit_once("use ").map(|it| it.1));
@@ -72,7 +78,7 @@ fn named(module: &str, code: &str) -> Vec<String> {
     names.into_iter().filter_map(full).collect()
 }
 
-/// The module where a name is, whoever hands it on.
+/// Returns the module that defines an item, following re-exports.
 fn home<'a>(names: &'a BTreeMap<String, Vec<String>>, name: &str) -> Option<&'a str> {
     let mut path = name;
     loop {
@@ -98,12 +104,15 @@ fn no_file_needs_one_that_needs_it() {
     let needs = |module: &str| -> BTreeSet<&str> {
         let below = format!("{module}::");
         let homes = named[module].iter().filter_map(|name| home(&named, name));
-        // A file and those below it are one subject.
+        // A module may import from its own submodules.
         homes.filter(|other| *other != module && !other.starts_with(&below)).collect()
     };
     let direct: BTreeMap<&str, BTreeSet<&str>> =
         named.keys().map(|module| (module.as_str(), needs(module))).collect();
-    assert!(direct.values().map(BTreeSet::len).sum::<usize>() > 400, "are the imports read?");
+    assert!(
+        direct.values().map(BTreeSet::len).sum::<usize>() > 400,
+        "found too few imports; the import parser may be broken"
+    );
     let mut circle = Vec::new();
     for start in direct.keys() {
         let (mut met, mut open) = (BTreeSet::new(), vec![*start]);
@@ -111,10 +120,10 @@ fn no_file_needs_one_that_needs_it() {
             open.extend(direct[module].iter().filter(|next| met.insert(**next)));
         }
         if met.contains(start) && !KNOWN.contains(start) {
-            circle.push(format!("{start} is needed by what it needs"));
+            circle.push(format!("{start} is part of an import cycle"));
         }
     }
-    assert_none("part what goes in a circle", &circle);
+    assert_none("break these import cycles", &circle);
 }
 
 #[test]
@@ -127,7 +136,7 @@ fn assert_names_differ(crates: &[&str]) {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (module, code) in modules(crates) {
         for line in code.lines() {
-            // `pub(in a::b) struct` has a space more.
+            // `pub(in a::b) struct` contains an extra space.
             let part = || Some(line.strip_prefix("pub(")?.split_once(") ")?.1);
             let item = line.strip_prefix("pub ").or_else(part).unwrap_or(line);
             let Some((kind, rest)) = item.split_once(' ') else { continue };
@@ -137,9 +146,9 @@ fn assert_names_differ(crates: &[&str]) {
             }
         }
     }
-    assert!(found.len() > 300, "only {} types: are they found?", found.len());
+    assert!(found.len() > 300, "found only {} types; the source scan may be broken", found.len());
     found.retain(|_, modules| modules.len() > 1);
     let twice: Vec<_> =
         found.iter().map(|(name, modules)| format!("{name}: {}", modules.join(", "))).collect();
-    assert_none("give each of them a name of its own", &twice);
+    assert_none("give each of these types a unique name", &twice);
 }

@@ -1,23 +1,28 @@
-//! The door where rights are judged, and the known places that go round it.
+//! Checks that operations pass the authorization check, and lists the allowed exceptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use super::{assert_none, files, root};
 
-/// Where the server acts by itself, or has judged its caller otherwise: how often, and why.
+/// Uses of `Allowed::by_server`, where the server acts for itself or has already authorized the
+/// caller: file, count and reason.
 const BY_SERVER: &[(&str, usize, &str)] = &[
-    ("dns/answer.rs", 1, "judged in the lines above: an empty answer would be told from a refusal"),
-    ("grpc/config.rs", 1, "keys that their caller was let listen to"),
-    ("grpc/naming.rs", 3, "instances and subscriptions that go with their connection"),
-    ("http/v1/listen.rs", 1, "no key at all"),
-    ("naming/udp.rs", 1, "a subscription that its caller was let make"),
-    ("operations/listeners.rs", 1, "a question to other nodes about a key that was judged"),
-    ("operations/naming/services.rs", 1, "those that the caller sees"),
-    ("operations/requests.rs", 1, "each of the list was judged"),
+    (
+        "dns/answer.rs",
+        1,
+        "authorized just above: an empty response would be distinguishable from a denial",
+    ),
+    ("grpc/config.rs", 1, "keys that the caller was authorized to listen to"),
+    ("grpc/naming.rs", 3, "instances and subscriptions that are removed with their connection"),
+    ("the request has no key", 1, "no key at all"),
+    ("naming/udp.rs", 1, "a subscription that the caller was authorized to make"),
+    ("operations/listeners.rs", 1, "a peer query about a key that is already authorized"),
+    ("only the services that are visible to the caller", 1, "those that the caller sees"),
+    ("operations/requests.rs", 1, "each item of the list is already authorized"),
 ];
 
-/// Whoever makes a proof without judging anybody stands here with a reason.
+/// Every bypass of the authorization check must be listed in `BY_SERVER` with a reason.
 #[test]
 fn proofs_are_made_by_judging_a_caller() {
     let mut found = BTreeMap::new();
@@ -32,9 +37,9 @@ fn proofs_are_made_by_judging_a_caller() {
     assert_eq!(found, known.collect());
 }
 
-/// Check 60: a route that is added does not compile before it is said what it needs. A row of the table cannot
-/// leave its need out. For gRPC the compiler wants each variant, and clippy, whose warnings are errors in the gate,
-/// takes no wildcard in place of them.
+/// Check 60: a new route does not compile until it declares its required access. The route table
+/// macros make that argument mandatory. For gRPC, the match must be exhaustive, and clippy (with
+/// warnings denied in CI) rejects wildcard arms.
 #[test]
 fn what_is_needed_is_said_of_each_route() {
     let manifest: toml::Table =
@@ -51,13 +56,19 @@ fn what_is_needed_is_said_of_each_route() {
         assert!(text.contains(", $need:expr ") && !text.contains("$(, $need"), "{path}");
     }
     let text = source("grpc/unary.rs");
-    assert!(!text.contains("wildcard_enum_match_arm"), "it is let off the lint");
-    let (_, body) = text.split_once("const fn need(self) -> Need {").expect("the needs of gRPC");
+    assert!(
+        !text.contains("the file must not suppress the wildcard lint"),
+        "it is let off the lint"
+    );
+    let (_, body) = text
+        .split_once("const fn need(self) -> Need {")
+        .expect("the function that returns the required access of a gRPC request");
     let body = body.split("fn ").next().unwrap_or_default();
     assert!(body.contains("match ") && !body.contains("_ =>"), "{body}");
 }
 
-/// The table in tests/cluster/README.md says what is tried, and comments of tests which of it they try.
+/// Each numbered authorization check in tests/cluster/README.md must be cited by a test comment,
+/// and vice versa.
 #[test]
 fn each_check_of_rights_has_a_test_that_names_it() {
     let table = fs::read_to_string(root().join("tests/cluster/README.md")).unwrap();
@@ -78,7 +89,8 @@ fn each_check_of_rights_has_a_test_that_names_it() {
     assert_eq!(named, rows);
 }
 
-/// What dialects look up by themselves is no content: revisions, and md5 of keys that were judged.
+/// Protocol handlers must not read content directly from the store. They may read only revisions
+/// and the MD5s of authorized keys.
 #[test]
 fn dialects_read_through_operations() {
     let mut findings = Vec::new();
@@ -95,5 +107,5 @@ fn dialects_read_through_operations() {
             }
         }
     }
-    assert_none("call an operation", &findings);
+    assert_none("call a domain operation instead of reading the store", &findings);
 }

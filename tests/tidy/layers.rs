@@ -1,10 +1,10 @@
-//! The layers of the server, bottom to top: a file imports from its own or from one below.
+//! Checks the server's layering: a file may import only from its own layer or a lower one.
 
 use super::{assert_none, files};
 
 const SERVER: &str = "crates/server/src/";
 
-/// Modules of the crate with all that is in them, and those of the HTTP front-end that lead to its dialects.
+/// The layers, bottom to top. Each entry includes its submodules, except those listed separately.
 const LAYERS: &[(&str, &[&str])] = &[
     (
         "text and parameters",
@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("operations", &["ask", "operations"]),
     ("naming", &["naming"]),
     ("app", &["app"]),
-    ("dialects", &["dns", "grpc", "http"]),
+    ("protocols", &["dns", "grpc", "http"]),
     (
         "dispatch and sockets",
         &[
@@ -49,12 +49,12 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "the whole",
+        "application",
         &["administer", "answers", "cli", "founding", "health", "main", "readiness", "run"],
     ),
 ];
 
-/// The layer of a module, or of something in one: that of the longest name in the list that it is or is in.
+/// Returns the layer of a module or item. The longest matching prefix in `LAYERS` applies.
 fn layer(path: &[String]) -> Option<usize> {
     let path = path.join("::");
     let is_in = |name: &str| {
@@ -67,13 +67,13 @@ fn layer(path: &[String]) -> Option<usize> {
     longest.map(|(_, at)| at)
 }
 
-/// `http/v1/listen.rs` is `http::v1::listen`.
+/// Converts `http/v1/listen.rs` to `http::v1::listen`.
 fn module_of(path: &str) -> Vec<String> {
     path.trim_end_matches(".rs").split('/').map(str::to_owned).collect()
 }
 
-/// What a file names: every path that begins at the crate, beside the file or in it, with all of its branches.
-/// Tests may look anywhere.
+/// Returns every `crate::`, `super::` and `self::` path in a file, with use trees expanded. Unit
+/// tests are exempt.
 fn named(text: &str, module: &[String]) -> Vec<Vec<String>> {
     let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
@@ -99,13 +99,13 @@ fn above(module: &[String]) -> &[String] {
     module.split_last().map_or(Default::default(), |(_, above)| above)
 }
 
-/// Follows a path to its ends; gives what is behind it.
+/// Expands one path or use tree into `found`, and returns the remaining text.
 fn branches<'a>(prefix: &[String], text: &'a str, found: &mut Vec<Vec<String>>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut list) = text.strip_prefix('{') {
         while !list.trim_start().starts_with('}') {
             let rest = branches(prefix, list, found);
-            // Another name that it is given here does not matter.
+            // Skip an `as` alias.
             list = match rest.find([',', '}']) {
                 Some(end) => rest.split_at(end).1.trim_start_matches(','),
                 None => "}",
@@ -136,12 +136,12 @@ fn the_server_imports_downwards() {
             continue;
         };
         let module = module_of(path);
-        // What it has is in the modules that it names.
+        // This file only declares and re-exports its submodules.
         if path == "http.rs" {
             continue;
         }
         let Some(own) = layer(&module) else {
-            findings.push(format!("{path}: which layer is it of?"));
+            findings.push(format!("{path}: not assigned to a layer in LAYERS"));
             continue;
         };
         for name in named(&file.text, &module) {
@@ -149,13 +149,13 @@ fn the_server_imports_downwards() {
             met += 1;
             if other > own {
                 let (own, other, name) = (LAYERS[own].0, LAYERS[other].0, name.join("::"));
-                findings.push(format!("{path}: {own} imports {name}, of {other}"));
+                findings.push(format!("{path}: layer {own} imports {name} from layer {other}"));
             }
         }
     }
     findings.dedup();
-    assert!(met > 2000, "only {met} imports: are they read?");
-    assert_none("import from the same layer or from one below", &findings);
+    assert!(met > 2000, "found only {met} imports; the import parser may be broken");
+    assert_none("import only from the same layer or a lower one", &findings);
 }
 
 #[test]
@@ -168,8 +168,8 @@ fn paths_are_read_with_all_their_branches() {
     assert_eq!(found, want);
 }
 
-/// Whoever goes through all configurations does so with the sign that somebody waits, and only `App::walk`, which
-/// leaves the request threads, makes that sign.
+/// A scan of all configs must be cancelable, and only `App::walk`, which runs off the request
+/// threads, may create the cancellation guard.
 #[test]
 fn issue_14_walks_are_off_the_request_threads() {
     let (mut findings, mut walks) = (Vec::new(), 0);
@@ -177,7 +177,7 @@ fn issue_14_walks_are_off_the_request_threads() {
         let Some(path) = file.path.strip_prefix(SERVER) else { continue };
         let code = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for line in code.lines().filter(|_| !path.ends_with("tests.rs")) {
-            // An import of rights looks at a bounded number, on a thread of its own.
+            // The permission import scans a bounded number of configs on its own thread.
             let is_walk =
                 line.contains("state.configs()") && !path.starts_with("operations/import");
             walks += usize::from(is_walk);
@@ -188,6 +188,6 @@ fn issue_14_walks_are_off_the_request_threads() {
             }
         }
     }
-    assert!(walks > 0, "are they read?");
-    assert_none("walk by App::walk", &findings);
+    assert!(walks > 0, "found no config scans; this check may be out of date");
+    assert_none("run full scans through App::walk", &findings);
 }

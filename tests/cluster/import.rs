@@ -1,5 +1,5 @@
-//! Who may do what, taken over from Nacos: from its API, which a small server of these tests and Quorate itself
-//! speak, and from its tables; and tokens that it has signed.
+//! `quorate access import` from a mock Nacos API, from Quorate and from table files, and tokens
+//! signed by Nacos.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -22,13 +22,13 @@ use tokio_util::task::TaskTracker;
 use crate::harness::{Cluster, Options};
 use crate::rights::{Guarded, PASSWORD, config, log_in, run};
 
-/// A hash of `nacos`, as many clusters still have it.
-const OF_NACOS: &str = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
+/// A hash of the default password `nacos`.
+const DEFAULT_HASH: &str = "$2a$10$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu";
 const USERS: [&str; 3] = ["username", "password", "enabled"];
 const ROLES: [&str; 2] = ["username", "role"];
 const PERMISSIONS: [&str; 3] = ["role", "resource", "action"];
 
-/// What a Nacos cluster has in its tables.
+/// The access control tables of a Nacos cluster.
 #[derive(Clone)]
 struct Tables([(&'static str, Vec<Value>); 3]);
 
@@ -49,10 +49,10 @@ impl Tables {
                 rows(
                     &USERS,
                     &[
-                        &["nacos", OF_NACOS, "1"],
+                        &["nacos", DEFAULT_HASH, "1"],
                         &["ada", &hash, "1"],
-                        &["bob", OF_NACOS, "1"],
-                        &["LDAP_eve", OF_NACOS, "1"],
+                        &["bob", DEFAULT_HASH, "1"],
+                        &["LDAP_eve", DEFAULT_HASH, "1"],
                     ],
                 ),
             ),
@@ -86,7 +86,7 @@ impl Tables {
         &self.0.iter().find(|(known, _)| *known == name).unwrap().1
     }
 
-    /// Files as `mysql --batch` writes them, as flags.
+    /// Writes the tables in `mysql --batch` format and returns the flags that name the files.
     fn saved(&self, home: &Path) -> Vec<String> {
         let columns = [&USERS[..], &ROLES, &PERMISSIONS];
         let save = |((name, rows), columns): (&(&str, Vec<Value>), &[&str])| {
@@ -103,7 +103,7 @@ impl Tables {
     }
 }
 
-/// A server that answers as Nacos does to who administers it. It ends when it is dropped.
+/// A mock of Nacos's user, role and permission API. It stops when dropped.
 struct Nacos {
     url: String,
     accepting: JoinHandle<()>,
@@ -116,7 +116,7 @@ impl Drop for Nacos {
 }
 
 impl Nacos {
-    /// Of 3.x, or of 2.x.
+    /// Starts a server with the routes of Nacos 3.x or 2.x.
     async fn start(tables: &Tables, is_v3: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -128,7 +128,7 @@ impl Nacos {
                     let tables = Arc::clone(&tables);
                     async move { Ok::<_, Infallible>(answer(&tables, is_v3, request).await) }
                 });
-                // Its client goes when it has its answer.
+                // The client disconnects after the response.
                 drop(http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await);
             }
         });
@@ -161,7 +161,7 @@ async fn answer(tables: &Tables, is_v3: bool, request: Request<Incoming>) -> Res
     let rows = tables.of(name);
     let page = query.split('&').find_map(|pair| pair.strip_prefix("pageNo=")).unwrap();
     let page: usize = page.parse().unwrap();
-    // Pages are smaller than was asked for.
+    // Return smaller pages than requested, to exercise paging.
     let items: Vec<_> = rows.iter().skip((page - 1) * 2).take(2).collect();
     let page = json!({"totalCount": rows.len(), "pageNumber": page, "pagesAvailable": rows.len().div_ceil(2),
         "pageItems": items});
@@ -182,7 +182,7 @@ async fn revision(of: &Cluster) -> u64 {
 }
 
 #[tokio::test]
-async fn users_come_with_their_passwords_and_twice_changes_nothing() {
+async fn import_keeps_passwords_and_is_idempotent() {
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
     std::fs::write(&password, "of nacos\n").unwrap();
@@ -191,9 +191,9 @@ async fn users_come_with_their_passwords_and_twice_changes_nothing() {
     let expected = json!({
         "taken": ["role reader", "user ada", "user bob", "user nacos"],
         "changed": [],
-        "disabled": ["user bob: its password was nacos", "user nacos: its password was nacos"],
+        "disabled": ["user bob: has the Nacos default password", "user nacos: has the Nacos default password"],
         "notUnderstood": [
-            "user LDAP_eve: of a directory: quorate issuer add eve --url ldap --claim sub=eve --role reader",
+            "user LDAP_eve: LDAP user; run quorate issuer add eve --url ldap --claim sub=eve --role reader",
             "role anonymous: a reserved name: grant its permissions yourself",
             "role reader: dev:(a|b):* r: grants nothing here; it matches dev:a:config/x",
         ],
@@ -225,7 +225,7 @@ async fn users_come_with_their_passwords_and_twice_changes_nothing() {
     assert_eq!(import(&to, &files).await, again);
     assert_eq!(revision(&to).await, after, "nothing is written twice");
 
-    // What is here stays, unless it is to go.
+    // Existing users are overwritten only with --replace.
     let other = home.path().join("other");
     std::fs::write(&other, "another").unwrap();
     run(&to, &["user", "password", "ada", "--password-file", other.to_str().unwrap()]).await;
@@ -239,9 +239,9 @@ async fn users_come_with_their_passwords_and_twice_changes_nothing() {
     assert!(is_in("of%20ada").await && !is_in("another").await);
 }
 
-/// Quorate shows no hashes: its users get new passwords.
+/// Quorate does not expose password hashes, so the imported users are disabled.
 #[tokio::test]
-async fn quorate_is_read_by_the_same_routes() {
+async fn import_from_quorate_disables_users() {
     let (from, to) = (Guarded::start(1).await, Cluster::alone(&Options::default()).await);
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
@@ -254,7 +254,7 @@ async fn quorate_is_read_by_the_same_routes() {
         json!(["role developer", "role reader", "user dev", "user nacos", "user one"])
     );
     let disabled = report["disabled"].as_array().unwrap();
-    assert!(disabled.iter().all(|it| it.as_str().unwrap().contains("does not tell its password")));
+    assert!(disabled.iter().all(|it| it.as_str().unwrap().contains("no usable password hash")));
     assert_eq!(disabled.len(), 3);
     let roles = run(&to, &["role", "list"]).await;
     assert!(roles.contains("prod:orders:config/app.yml"), "{roles}");
@@ -266,7 +266,7 @@ async fn quorate_is_read_by_the_same_routes() {
 }
 
 #[tokio::test]
-async fn hashes_and_names_that_cannot_be_are_refused() {
+async fn import_rejects_invalid_hashes_and_names() {
     let guarded = Guarded::start(1).await;
     let user =
         |name: &str, hash: &str| json!({"import": {"users": [{"name": name, "hash": hash}]}});
@@ -275,7 +275,11 @@ async fn hashes_and_names_that_cannot_be_are_refused() {
         let answer = guarded.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
         (answer.status, answer.text().to_owned())
     };
-    assert_eq!(post("dev", &user("eve", OF_NACOS)).await.0, 403, "for administrators alone");
+    assert_eq!(
+        post("dev", &user("eve", DEFAULT_HASH)).await.0,
+        403,
+        "only administrators may import"
+    );
     for hash in ["$2a$31$EuWPZHzz32dJN7jexM34MOeYirDdFAZm2kuWj7VEOJhhZkDrxfvUu", "plain"] {
         let (status, report) = post("nacos", &user("eve", hash)).await;
         let report: Value = serde_json::from_str(&report).unwrap();
@@ -290,32 +294,33 @@ async fn hashes_and_names_that_cannot_be_are_refused() {
     for wrong in [twice, admin] {
         assert_eq!(post("nacos", &wrong).await.0, 409, "{wrong}");
     }
-    // The last administrator stays, whatever another cluster says.
+    // An import never demotes the last administrator.
     let demoted =
-        json!({"import": {"users": [{"name": "nacos", "hash": OF_NACOS}], "replace": true}});
+        json!({"import": {"users": [{"name": "nacos", "hash": DEFAULT_HASH}], "replace": true}});
     let (_, report) = post("nacos", &demoted).await;
     assert!(report.contains("the last administrator"), "{report}");
-    // Nor are several demoted together.
-    let ops = json!({"import": {"users": [{"name": "ops", "hash": OF_NACOS, "isAdmin": true}]}});
+    // The same holds when one request demotes all administrators.
+    let ops =
+        json!({"import": {"users": [{"name": "ops", "hash": DEFAULT_HASH, "isAdmin": true}]}});
     assert_eq!(post("nacos", &ops).await.0, 200);
-    let users = ["nacos", "ops"].map(|name| json!({"name": name, "hash": OF_NACOS}));
+    let users = ["nacos", "ops"].map(|name| json!({"name": name, "hash": DEFAULT_HASH}));
     let demoted = json!({"import": {"users": users, "replace": true}});
     let (_, report) = post("nacos", &demoted).await;
     assert_eq!(report.matches("the last administrator").count(), 1, "{report}");
 }
 
-/// A token as Nacos makes it.
+/// Signs a token as Nacos does.
 fn signed(key: &[u8], claims: &Value) -> String {
     let header = Header { typ: None, ..Header::new(Algorithm::HS384) };
     encode(&header, claims, &EncodingKey::from_secret(key)).unwrap()
 }
 
 #[tokio::test]
-async fn tokens_of_a_nacos_cluster_count_for_users_that_are_here() {
+async fn nacos_tokens_are_valid_for_existing_users() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("key");
     let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA384, b"a"), b"key of a Nacos cluster");
-    // No Base64: up to 2.1 it was taken as it is.
+    // Not Base64: Nacos 2.1 and earlier use the key verbatim.
     let key: String = key.as_ref().iter().map(|byte| format!("{byte:02x}-")).collect();
     std::fs::write(&file, format!("nacos.core.auth.plugin.nacos.token.secret.key={key}\n"))
         .unwrap();
@@ -330,7 +335,7 @@ async fn tokens_of_a_nacos_cluster_count_for_users_that_are_here() {
     let token = signed(key.as_bytes(), &json!({"sub": "dev", "exp": end}));
     assert_eq!(read(&token, &path).await, (200, "x".to_owned()));
     assert_eq!(read(&token, &config("prod", "app.yml")).await.0, 403);
-    // What it says of credentials of this cluster is not believed.
+    // Quorate's own credential claim is ignored in a token signed by Nacos.
     let claim = ["--claim", "sub=ghost", "--role", "developer"];
     run(&guarded.cluster, &[&["issuer", "add", "ghost", "--url", "ldap"], &claim[..]].concat())
         .await;
@@ -339,7 +344,7 @@ async fn tokens_of_a_nacos_cluster_count_for_users_that_are_here() {
         (json!({"sub": "ghost", "exp": end}), "User not found"),
         (json!({"sub": "ghost", "exp": end, "cid": said}), "User not found"),
         (json!({"sub": "dev", "exp": 1}), "token expired!"),
-        // Whoever can log in there administers nothing here.
+        // A Nacos token never grants administrator access.
         (json!({"sub": "nacos", "exp": end}), "token invalid!"),
     ] {
         let (status, text) = read(&signed(key.as_bytes(), &claims), &path).await;

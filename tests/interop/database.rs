@@ -1,4 +1,6 @@
-//! Nacos's tables in a MariaDB, moved here from what its own tools write of them.
+//! Imports Nacos's tables from the output of real MariaDB and PostgreSQL tools.
+
+mod postgres;
 
 use std::path::Path;
 use std::process::Stdio;
@@ -8,10 +10,10 @@ use tokio::process::{Child, Command};
 use super::clients::{once, run};
 use super::harness::{Cluster, READY, quorate_with, wait_until};
 
-/// The server and its tools: packages that start nothing.
+/// Debian packages with the server and its tools. They do not start a service.
 const PACKAGES: [&str; 2] = ["mariadb-server-core", "mariadb-client"];
 
-/// The columns that are read of the tables, and some others.
+/// The imported columns of Nacos's tables, and a few others.
 const TABLES: &str = r"
 CREATE TABLE config_info (id bigint NOT NULL AUTO_INCREMENT COMMENT 'id', data_id varchar(255) NOT NULL,
   group_id varchar(128), content longtext NOT NULL, md5 varchar(32), gmt_modified datetime DEFAULT now(),
@@ -32,7 +34,7 @@ CREATE TABLE roles (username varchar(50), role varchar(50));
 CREATE TABLE permissions (role varchar(50), resource varchar(128), action varchar(8));
 ";
 
-/// As SQL has them, and what they are.
+/// Data ID, content as a MySQL literal, and expected content.
 const CONTENTS: [(&str, &str, &str); 4] = [
     ("plain.yaml", r"a: 1\nb: ''x''\n", "a: 1\nb: 'x'\n"),
     ("windows.txt", r"a\r\nb\r\n", "a\r\nb\r\n"),
@@ -44,7 +46,7 @@ const CONTENTS: [(&str, &str, &str); 4] = [
     ("null", "NULL", "NULL"),
 ];
 
-/// A database server that only its socket leads to.
+/// A database server that listens only on a Unix socket.
 struct MariaDb {
     home: tempfile::TempDir,
     _process: Child,
@@ -69,7 +71,7 @@ impl MariaDb {
         command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let process = command.spawn().expect("mariadbd starts");
         let server = Self { home, _process: process };
-        wait_until("MariaDB answers", READY, async || server.says("select 1").await.ok()).await;
+        wait_until("MariaDB answers", READY, async || server.query("select 1").await.ok()).await;
         server
     }
 
@@ -81,8 +83,8 @@ impl MariaDb {
         command
     }
 
-    /// What it answers, as `mysql --batch` writes it.
-    async fn says(&self, sql: &str) -> Result<Vec<u8>, String> {
+    /// Runs SQL and returns the output of `mysql --batch`.
+    async fn query(&self, sql: &str) -> Result<Vec<u8>, String> {
         run(self.tool("mariadb").args(["--batch", "-e", sql])).await.map(|output| output.stdout)
     }
 }
@@ -105,54 +107,77 @@ async fn filled() -> MariaDb {
          insert into tenant_info (tenant_id, tenant_name) values ('dev', 'Development');\
          insert into roles values ('ada', 'reader'); insert into permissions values ('reader', 'dev:*:*', 'r');",
     );
-    server.says(&sql).await.expect("tables");
+    server.query(&sql).await.expect("tables");
     server
 }
 
-async fn types(cluster: &Cluster, words: &[&str]) -> String {
+async fn cli(cluster: &Cluster, words: &[&str]) -> String {
     let server = format!("http://{}", cluster.client(0).address());
     let data = cluster.nodes()[0].data();
     let own = [("QUORATE_SERVER", &*server), ("QUORATE_DATA_DIR", data.to_str().unwrap())];
     quorate_with(words, &own, "").await.done()
 }
 
-async fn copies(cluster: &Cluster, path: &Path) -> serde_json::Value {
+async fn copy(cluster: &Cluster, path: &Path) -> serde_json::Value {
     let path = path.to_str().unwrap();
     let words = ["migrate", "copy", "--json", "--history", "9", "--tables", path];
-    serde_json::from_str(&types(cluster, &words).await).unwrap()
+    serde_json::from_str(&cli(cluster, &words).await).unwrap()
+}
+
+async fn install(name: &str, packages: &[&str]) {
+    let installed = once(name, async |directory| {
+        let mut install = Command::new("apt-get");
+        install.args(["install", "-y", "-qq", "--no-install-recommends"]).args(packages);
+        run(install.env("DEBIAN_FRONTEND", "noninteractive")).await.map(|_| directory)
+    });
+    installed.await.expect(name);
 }
 
 #[tokio::test]
 #[ignore = "long: installs a database"]
-async fn tables_of_a_database_are_moved_here() {
-    let installed = once("mariadb", async |directory| {
-        let mut install = Command::new("apt-get");
-        install.args(["install", "-y", "-qq", "--no-install-recommends"]).args(PACKAGES);
-        run(install.env("DEBIAN_FRONTEND", "noninteractive")).await.map(|_| directory)
-    });
-    installed.await.expect("MariaDB");
+async fn mariadb_exports_are_imported_exactly() {
+    install("mariadb", &PACKAGES).await;
     let server = filled().await;
     let cluster = Cluster::start(1).await;
 
     let dump = run(server.tool("mariadb-dump").arg("nacos")).await.unwrap().stdout;
     let file = server.home.path().join("dump.sql");
     std::fs::write(&file, dump).unwrap();
-    let report = copies(&cluster, &file).await;
+    let report = copy(&cluster, &file).await;
     let configurations = &report["kinds"]["configurations"];
     assert_eq!(
         (&configurations["copied"], &configurations["refused"]),
         (&4.into(), &serde_json::json!([]))
     );
     for (name, _, want) in CONTENTS {
-        assert_eq!(types(&cluster, &["config", "get", &format!("G/{name}")]).await, want, "{name}");
+        assert_eq!(cli(&cluster, &["config", "get", &format!("G/{name}")]).await, want, "{name}");
     }
-    let odd = types(&cluster, &["config", "get", "G/odd", "--json"]).await;
+    let odd = cli(&cluster, &["config", "get", "G/odd", "--json"]).await;
     assert!(odd.contains("\"configTags\": \"eu\"") && odd.contains("of a table"), "{odd}");
-    assert_eq!(types(&cluster, &["config", "history", "G/null"]).await.lines().count(), 3);
-    assert!(types(&cluster, &["namespace", "ls"]).await.contains("Development"));
-    assert!(types(&cluster, &["user", "list"]).await.contains("ada"));
+    assert_eq!(cli(&cluster, &["config", "history", "G/null"]).await.lines().count(), 3);
+    assert!(cli(&cluster, &["namespace", "ls"]).await.contains("Development"));
+    assert!(cli(&cluster, &["user", "list"]).await.contains("ada"));
 
-    // The same tables, each in a file as the client of the database shows it.
+    // Other dump options, with a second database that has its own `users` table.
+    let shop = "create database shop; use shop; create table users (username text, password blob); \
+        insert into users values ('shopper', 0xff005c27); \
+        create trigger t before insert on users for each row set new.username = 'x';";
+    server.query(shop).await.unwrap();
+    for options in [
+        "--all-databases --add-drop-database --routines",
+        "--databases shop nacos --hex-blob --skip-extended-insert",
+        "nacos --no-create-info --complete-insert --replace",
+        "nacos --compact --insert-ignore --skip-quote-names",
+        "nacos --compatible=ansi --no-autocommit",
+    ] {
+        let dump = run(server.tool("mariadb-dump").args(options.split(' '))).await.unwrap();
+        std::fs::write(&file, dump.stdout).unwrap();
+        let report = copy(&cluster, &file).await;
+        assert_eq!(report["kinds"]["configurations"]["same"], 4, "{options}: {report:#}");
+    }
+    assert!(!cli(&cluster, &["user", "list"]).await.contains("shopper"));
+
+    // The same tables as `mysql --batch` output, one file each.
     let folder = server.home.path().join("tables");
     std::fs::create_dir(&folder).unwrap();
     for table in [
@@ -162,11 +187,47 @@ async fn tables_of_a_database_are_moved_here() {
         "his_config_info",
         "tenant_info",
     ] {
-        let rows = server.says(&format!("select * from nacos.{table}")).await.unwrap();
+        let rows = server.query(&format!("select * from nacos.{table}")).await.unwrap();
         std::fs::write(folder.join(format!("{table}.tsv")), rows).unwrap();
     }
-    let report = copies(&cluster, &folder).await;
+    let report = copy(&cluster, &folder).await;
     for (kind, count) in [("configurations", 4), ("releases", 1), ("namespaces", 1)] {
         assert_eq!(report["kinds"][kind]["same"], count, "{kind}: {report:#}");
+    }
+}
+
+/// Changes whose result the importer must compute as MariaDB does.
+const SCRIPT: &str = r#"
+INSERT INTO config_info (id, data_id, group_id, content, gmt_modified) VALUES
+  (1, 'escapes', 'G', '\a\f\%\_\Z\b\q\\n', now()), (2, 'updated', 'G', "old", DEFAULT),
+  (3, 'deleted', 'G', 'x', NULL), (4, 'replaced', 'G', 'old', NULL), (5, 'upserted', 'G', 0xE6B58B, NULL);
+SET @suffix = '!';
+UPDATE config_info SET c_desc = 'new', content = CONCAT(REPLACE(content, 'o', c_desc), @suffix) WHERE id = 2;
+DELETE FROM config_info WHERE data_id IN ('deleted', 'absent') AND tenant_id = '';
+REPLACE INTO config_info (id, data_id, group_id, content) VALUES (6, 'replaced', 'G', 'new');
+INSERT IGNORE INTO config_info (id, data_id, group_id, content) VALUES (1, 'ignored', 'G', 'x');
+INSERT INTO config_info (data_id, group_id, content) VALUES ('upserted', 'G', 'new')
+  ON DUPLICATE KEY UPDATE content = CONCAT(content, VALUES(content));
+SET sql_mode = 'NO_BACKSLASH_ESCAPES';
+INSERT INTO config_info SET data_id = 'path', group_id = 'G', content = 'C:\temp\';
+"#;
+
+#[tokio::test]
+#[ignore = "long: installs a database"]
+async fn script_import_matches_mariadb() {
+    install("mariadb", &PACKAGES).await;
+    let (server, cluster) = (MariaDb::start().await, Cluster::start(1).await);
+    let script = format!("create database nacos; use nacos; {TABLES}{SCRIPT}");
+    server.query(&script).await.unwrap();
+    let file = server.home.path().join("script.sql");
+    std::fs::write(&file, script).unwrap();
+    assert_eq!(copy(&cluster, &file).await["kinds"]["configurations"]["copied"], 5);
+    let rows = server.query("select data_id, hex(content) from nacos.config_info").await.unwrap();
+    let rows = String::from_utf8(rows).unwrap();
+    assert_eq!(rows.lines().count(), 6, "{rows}");
+    for (name, expected) in rows.lines().skip(1).map(|row| row.split_once('\t').unwrap()) {
+        let content = cli(&cluster, &["config", "get", &format!("G/{name}")]).await;
+        let found: String = content.bytes().map(|byte| format!("{byte:02X}")).collect();
+        assert_eq!(found, expected, "{name}");
     }
 }

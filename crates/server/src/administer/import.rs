@@ -1,5 +1,5 @@
-//! `quorate access import`: users, roles and permissions of a Nacos cluster, from its API or from its tables.
-#![expect(clippy::indexing_slicing, reason = "what a JSON value has not is null there")]
+//! `quorate access import`: imports users, roles and permissions from Nacos's API or tables.
+#![expect(clippy::indexing_slicing, reason = "indexing a JSON value yields null for a missing key")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -14,36 +14,36 @@ use super::{good, tables};
 use crate::access::is_hash;
 use crate::operations::access::{ADMIN_ROLE, check_name};
 
-/// Users and roles that are sent at one time.
-const AT_ONCE: usize = 500;
-/// Checks that take long enough to be told.
-const MANY: usize = 100;
-/// Before the names of users that Nacos has seen in a directory.
-const OF_DIRECTORY: &str = "LDAP_";
-/// Of a line.
-const END: [char; 2] = ['\r', '\n'];
-/// The password that Nacos's first user had.
-const FIRST_PASSWORD: &str = "nacos";
-/// From 2.4 on.
-const UNTOLD: &str = "that server does not tell its password; the table users has it";
-/// The lists of the report, and what they are called.
+/// Number of users or roles per request.
+const BATCH_SIZE: usize = 500;
+/// Number of password hashes above which the check is slow enough to announce.
+const SLOW_CHECK_HASHES: usize = 100;
+/// The prefix that Nacos adds to the names of LDAP users.
+const LDAP_PREFIX: &str = "LDAP_";
+/// The default password of Nacos's initial administrator.
+const DEFAULT_PASSWORD: &str = "nacos";
+const NO_HASH: &str =
+    "the source provides no usable password hash; import the users table to keep the password";
+/// Values of `users.enabled` that mean false. PostgreSQL writes `f`, and MySQL's `BIT` a zero byte.
+const FALSE_VALUES: [&str; 5] = ["0", "false", "f", "n", "\0"];
+/// The JSON key and the heading of each list in the report.
 const LISTS: [(&str, &str); 4] = [
-    ("taken", "TAKEN"),
+    ("taken", "NEW"),
     ("changed", "CHANGED"),
     ("disabled", "DISABLED"),
-    ("notUnderstood", "NOT UNDERSTOOD"),
+    ("notUnderstood", "UNSUPPORTED"),
 ];
 
-/// Where the users are.
+/// The source of the users, roles and permissions.
 #[derive(Debug)]
 pub(crate) enum UserSource {
-    /// A server, and whoever administers it.
+    /// A running server and the credentials of its administrator.
     Server { url: String, login: Option<(String, Password)> },
-    /// Files of `mysql --batch`.
+    /// Files written by `mysql --batch`.
     Tables { users: PathBuf, roles: Option<PathBuf>, permissions: Option<PathBuf> },
 }
 
-/// What to take over, and to which node.
+/// The arguments of `quorate access import`.
 #[derive(Debug)]
 pub(crate) struct ImportTask {
     pub(crate) reach: Reach,
@@ -53,7 +53,7 @@ pub(crate) struct ImportTask {
     pub(crate) dry_run: bool,
 }
 
-/// The three tables of a Nacos cluster.
+/// The access control tables of a Nacos cluster.
 #[derive(Default)]
 pub(super) struct AccessTables {
     pub(super) users: Vec<ColumnValues>,
@@ -61,16 +61,16 @@ pub(super) struct AccessTables {
     pub(super) permissions: Vec<ColumnValues>,
 }
 
-/// What is to be here, and lines for the report about what cannot be.
+/// The users and roles to import, and report lines for the entries that cannot be imported.
 #[derive(Default)]
 struct ImportPlan {
     users: Vec<Value>,
     roles: Vec<Value>,
-    /// Users whose password everybody knows.
+    /// Users who have the default password.
     weak: BTreeSet<String>,
-    /// Users whose password the server does not tell.
-    untold: BTreeSet<String>,
-    not_understood: Vec<String>,
+    /// Users for whom the source has no usable password hash.
+    without_hash: BTreeSet<String>,
+    unsupported: Vec<String>,
 }
 
 impl ImportTask {
@@ -86,14 +86,14 @@ impl ImportTask {
     }
 }
 
-/// Lines by the list that they are in.
+/// Report lines by the JSON key of their list.
 pub(super) type AccessReport = BTreeMap<&'static str, Vec<Value>>;
 
 impl AccessTables {
-    /// Those of a server.
+    /// Reads the tables through the API of a running server.
     ///
     /// # Errors
-    /// Why not, as a sentence.
+    /// A request to the server fails.
     pub(super) async fn of(nacos: &Nacos) -> Result<Self, String> {
         Ok(Self {
             users: nacos.rows(USERS).await?,
@@ -102,10 +102,10 @@ impl AccessTables {
         })
     }
 
-    /// Writes what is not there yet, and says what came of it.
+    /// Imports the users and roles into Quorate and returns the report.
     ///
     /// # Errors
-    /// Why not, as a sentence.
+    /// Quorate is unreachable or rejects a batch. Earlier batches remain imported.
     pub(super) async fn take_over(
         &self,
         server: &Remote,
@@ -114,33 +114,33 @@ impl AccessTables {
     ) -> Result<AccessReport, String> {
         let hashes = self.users.iter().filter_map(|row| row.get("password"));
         let hashes: BTreeSet<_> = hashes.filter(|hash| is_hash(hash)).cloned().collect();
-        if hashes.len() > MANY {
+        if hashes.len() > SLOW_CHECK_HASHES {
             let count = hashes.len();
             complain(&format!(
-                "tries the password {FIRST_PASSWORD} with {count} users, some ten a second"
+                "checking {count} password hashes for the Nacos default password (about 10 per second)"
             ));
         }
-        let weak = weak(hashes);
-        let wanted = ImportPlan::of(self, |hash| weak.contains(hash));
+        let weak = default_password_hashes(hashes);
+        let plan = ImportPlan::new(self, |hash| weak.contains(hash));
         let mut report: AccessReport = LISTS.map(|(key, _)| (key, Vec::new())).into();
-        let not_understood = wanted.not_understood.into_iter().map(Value::from);
-        report.entry("notUnderstood").or_default().extend(not_understood);
-        for (key, all) in [("roles", wanted.roles), ("users", wanted.users)] {
-            for part in all.chunks(AT_ONCE) {
+        let unsupported = plan.unsupported.into_iter().map(Value::from);
+        report.entry("notUnderstood").or_default().extend(unsupported);
+        for (key, all) in [("roles", plan.roles), ("users", plan.users)] {
+            for part in all.chunks(BATCH_SIZE) {
                 let import = json!({key: part, "replace": replace, "dryRun": dry_run});
                 let done = good(&server.post(PATH, &json!({"import": import})).await?)?;
-                for (list, held) in &mut report {
-                    held.extend(done[*list].as_array().cloned().unwrap_or_default());
+                for (list, lines) in &mut report {
+                    lines.extend(done[*list].as_array().cloned().unwrap_or_default());
                 }
             }
         }
         for line in report.entry("disabled").or_default() {
             let name = line.as_str().and_then(|line| line.strip_prefix("user "));
             let Some(name) = name else { continue };
-            if wanted.weak.contains(name) {
-                *line = format!("user {name}: its password was {FIRST_PASSWORD}").into();
-            } else if wanted.untold.contains(name) {
-                *line = format!("user {name}: {UNTOLD}").into();
+            if plan.weak.contains(name) {
+                *line = format!("user {name}: has the Nacos default password").into();
+            } else if plan.without_hash.contains(name) {
+                *line = format!("user {name}: {NO_HASH}").into();
             }
         }
         Ok(report)
@@ -170,7 +170,7 @@ impl UserSource {
     }
 }
 
-/// Name and password of somebody there.
+/// Returns the Nacos username and password, prompting for the password if necessary.
 ///
 /// # Errors
 /// The password cannot be read.
@@ -179,8 +179,8 @@ pub(super) fn credentials(
 ) -> Result<Option<(String, String)>, String> {
     let Some((name, password)) = login else { return Ok(None) };
     let text = match password {
-        // It is there already: nobody has to write it twice.
-        Password::Asked => ask("Password there: ")?.trim_end_matches(END).to_owned(),
+        // This is an existing password, so the prompt does not ask for confirmation.
+        Password::Asked => ask("Nacos password: ")?.trim_end_matches(['\r', '\n']).to_owned(),
         other @ (Password::OfFile(_) | Password::Generated) => {
             read_password(other)?.unwrap_or_default()
         }
@@ -188,11 +188,11 @@ pub(super) fn credentials(
     Ok(Some((name, text)))
 }
 
-/// Those of the hashes that everybody knows the password of. Each takes a processor for a tenth of a second.
-fn weak(hashes: BTreeSet<String>) -> BTreeSet<String> {
+/// Returns the hashes of the default password. Each check takes about 0.1 s of CPU time.
+fn default_password_hashes(hashes: BTreeSet<String>) -> BTreeSet<String> {
     let hashes: Vec<_> = hashes.into_iter().collect();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let is_weak = |hash: &&String| bcrypt::verify(FIRST_PASSWORD, hash).unwrap_or(false);
+    let is_weak = |hash: &&String| bcrypt::verify(DEFAULT_PASSWORD, hash).unwrap_or(false);
     std::thread::scope(|scope| {
         let parts = hashes.chunks(hashes.len().div_ceil(processors).max(1));
         let find = |part: &[String]| part.iter().filter(is_weak).cloned().collect::<Vec<_>>();
@@ -202,24 +202,24 @@ fn weak(hashes: BTreeSet<String>) -> BTreeSet<String> {
 }
 
 impl ImportPlan {
-    fn of(tables: &AccessTables, is_weak: impl Fn(&String) -> bool) -> Self {
+    fn new(tables: &AccessTables, is_weak: impl Fn(&String) -> bool) -> Self {
         let AccessTables { users, roles, permissions } = tables;
-        let mut wanted = Self::default();
+        let mut plan = Self::default();
         let text = |row: &ColumnValues, column: &str| row.get(column).cloned().unwrap_or_default();
         let mut all: BTreeMap<String, BTreeSet<(String, String)>> = BTreeMap::new();
-        let mut of_user: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let mut roles_by_user: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for row in roles {
             let role = text(row, "role");
             all.entry(role.clone()).or_default();
-            of_user.entry(text(row, "username")).or_default().insert(role);
+            roles_by_user.entry(text(row, "username")).or_default().insert(role);
         }
         for row in permissions {
             let permission = (text(row, "resource"), text(row, "action"));
             all.entry(text(row, "role")).or_default().insert(permission);
         }
-        // Whoever has it may do anything, whatever else it says.
+        // Administrators have every permission, so the role's own permissions are irrelevant.
         all.remove(ADMIN_ROLE);
-        wanted.roles = all
+        plan.roles = all
             .into_iter()
             .map(|(name, permissions)| {
                 let permission =
@@ -230,50 +230,63 @@ impl ImportPlan {
             .collect();
         let users: BTreeMap<_, _> = users.iter().map(|row| (text(row, "username"), row)).collect();
         for (name, row) in users {
-            let mut roles = of_user.remove(&name).unwrap_or_default();
+            let mut roles = roles_by_user.remove(&name).unwrap_or_default();
             let is_admin = roles.remove(ADMIN_ROLE);
-            // The report has these roles already: they cannot be here.
+            // The server reports invalid role names when it imports the roles.
             roles.retain(|role| check_name("role", role).is_ok());
-            if let Some(person) = name.strip_prefix(OF_DIRECTORY) {
-                wanted.not_understood.push(of_directory(person, &roles));
+            if let Some(person) = name.strip_prefix(LDAP_PREFIX) {
+                plan.unsupported.push(ldap_advice(person, &roles));
                 continue;
             }
             let mut hash = row.get("password").filter(|hash| is_hash(hash));
             if hash.is_none() {
-                wanted.untold.insert(name.clone());
+                plan.without_hash.insert(name.clone());
             }
-            let mut is_disabled = ["0", "false"].contains(&&*text(row, "enabled"));
+            let mut is_disabled = FALSE_VALUES.contains(&&*text(row, "enabled").to_lowercase());
             if hash.is_some_and(&is_weak) {
                 (hash, is_disabled) = (None, true);
-                wanted.weak.insert(name.clone());
+                plan.weak.insert(name.clone());
             }
-            wanted
-                .users
+            plan.users
                 .push(json!({"name": name, "hash": hash, "roles": roles, "isAdmin": is_admin,
                 "isDisabled": is_disabled}));
         }
-        wanted
+        for (name, roles) in roles_by_user {
+            let roles = Vec::from_iter(roles).join(", ");
+            plan.unsupported.push(format!("user {name}: has roles ({roles}) but no account"));
+        }
+        plan
     }
 }
 
-/// What to do for a user of a directory: it has no password here.
-fn of_directory(person: &str, roles: &BTreeSet<String>) -> String {
-    let roles: String = roles.iter().map(|role| format!(" --role {role}")).collect();
+/// Returns the report line for an LDAP user, who needs a role mapping instead of an account.
+fn ldap_advice(person: &str, roles: &BTreeSet<String>) -> String {
+    let roles: String = roles.iter().map(|role| format!(" --role {}", quoted(role))).collect();
     let how = if roles.is_empty() {
-        "it has no role".to_owned()
+        "no roles to import".to_owned()
     } else {
-        format!("quorate issuer add {person} --url ldap --claim sub={person}{roles}")
+        let person = quoted(person);
+        format!("run quorate issuer add {person} --url ldap --claim sub={person}{roles}")
     };
-    format!("user {OF_DIRECTORY}{person}: of a directory: {how}")
+    format!("user {LDAP_PREFIX}{person}: LDAP user; {how}")
 }
 
+/// Quotes a word for a POSIX shell if necessary.
+fn quoted(word: &str) -> String {
+    if word.chars().all(|it| it.is_alphanumeric() || "-_.@".contains(it)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// Formats the report for the terminal.
 pub(super) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> String {
     let mut text = String::new();
     for (key, title) in LISTS {
         let Some(lines) = report.get(key).filter(|lines| !lines.is_empty()) else { continue };
         let note = match key {
-            "changed" if !replace => ": differs here, and stays so without --replace",
-            "disabled" => ": quorate user password NAME, then quorate user enable NAME",
+            "changed" if !replace => ": these differ in Quorate; pass --replace to overwrite them",
+            "disabled" => ": run quorate user password NAME, then quorate user enable NAME",
             _ => "",
         };
         text.push_str(&format!("{title}{note}\n"));
@@ -281,10 +294,10 @@ pub(super) fn shown(report: &AccessReport, replace: bool, dry_run: bool) -> Stri
         lines.for_each(|line| text.push_str(&format!("  {line}\n")));
     }
     if text.is_empty() {
-        text.push_str("all of it is here already\n");
+        text.push_str("already up to date\n");
     }
     if dry_run {
-        text.push_str("nothing was written\n");
+        text.push_str("dry run: nothing was written\n");
     }
     text
 }

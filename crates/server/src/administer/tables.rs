@@ -1,159 +1,117 @@
-//! Tables of a database as files: SQL of `mysqldump`, or what `mysql --batch` writes, which is the names of the
-//! columns and then a line for each row, with tabs between the values.
+//! Reads Nacos's database tables from SQL files and from the output of `mysql --batch`.
+//!
+//! `docs/reference/sql-import.md` lists the supported inputs.
 
+mod batch;
 mod dump;
+mod file;
+mod merge;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, ensure};
+
 use super::nacos::ColumnValues;
-use crate::config::file::decoded;
+use super::show::complain;
+use dump::schema::{Dump, NacosTable, Row, TableData};
+use merge::Merged;
 
-/// The tables of Nacos that are read, by columns that no other one has.
-const TABLES: [(&str, &[&str]); 10] = [
-    ("his_config_info", &["op_type", "data_id"]),
-    ("config_info_beta", &["beta_ips", "content"]),
-    ("config_info_gray", &["gray_rule", "content"]),
-    ("config_info_tag", &["tag_id", "content"]),
-    ("config_tags_relation", &["tag_name", "data_id"]),
-    ("config_info", &["data_id", "group_id", "content", "c_desc"]),
-    ("tenant_info", &["tenant_id", "tenant_name"]),
-    ("users", &["username", "password"]),
-    ("permissions", &["role", "resource", "action"]),
-    ("roles", &["username", "role"]),
-];
+const NO_TABLES: &str = "no Nacos tables found. Expected SQL with tables such as config_info, or \
+                         the output of mysql --batch with its header line";
 
-/// Reads all tables of some files, or of the files of folders: their rows by their names.
+/// A file to read.
+struct Input {
+    path: PathBuf,
+    /// Whether the user named the file itself rather than its directory.
+    is_explicit: bool,
+}
+
+/// Reads the given files and directories, and returns the rows by table name. Prints warnings to
+/// stderr.
 ///
 /// # Errors
-/// Why not, as a sentence.
+/// A file cannot be read exactly, two rows conflict, or there are no Nacos tables.
 pub(super) fn all(paths: &[PathBuf]) -> Result<BTreeMap<String, Vec<ColumnValues>>, String> {
-    let mut files = Vec::new();
-    for path in paths {
-        let wrong = |error: std::io::Error| format!("{}: {error}", path.display());
-        if path.is_dir() {
-            for entry in std::fs::read_dir(path).map_err(wrong)? {
-                files.push(entry.map_err(wrong)?.path());
-            }
-        } else {
-            files.push(path.clone());
-        }
+    let inputs = list_inputs(paths).map_err(|error| format!("{error:#}"))?;
+    let mut merged = Merged::default();
+    for input in &inputs {
+        add_file(&mut merged, input).map_err(|error| in_file(&input.path, &error))?;
     }
-    files.sort();
-    let mut tables: BTreeMap<String, Vec<ColumnValues>> = BTreeMap::new();
-    for file in files {
-        let shown = file.display();
-        let bytes = std::fs::read(&file).map_err(|error| format!("{shown}: {error}"))?;
-        let text = decoded(bytes).map_err(|place| format!("{shown}{place} is not UTF-8"))?;
-        let read = read_any(&text).map_err(|why| format!("{shown}: {why}"))?;
-        for (name, rows) in read {
-            tables.entry(name).or_default().extend(rows);
-        }
+    for warning in &merged.warnings {
+        complain(&format!("warning: {warning}"));
     }
-    if tables.keys().any(|name| TABLES.iter().any(|(known, _)| known == name)) {
-        return Ok(tables);
+    if merged.tables.is_empty() {
+        let paths: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
+        return Err(format!("{}: {NO_TABLES}", paths.join(", ")));
     }
-    Err("there is no table of Nacos in these files".to_owned())
+    let tables = merged.tables.into_iter().map(|(kind, table)| {
+        (kind.name.to_owned(), table.rows.into_iter().map(|(_, row)| row.values).collect())
+    });
+    Ok(tables.collect())
 }
 
-fn read_any(text: &str) -> Result<BTreeMap<String, Vec<ColumnValues>>, String> {
-    let begins = |line: &str, word: &str| {
-        line.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word))
-    };
-    let is_sql = |line: &str| begins(line, "insert into") || begins(line, "create table");
-    if text.lines().any(is_sql) {
-        return dump::read(text);
-    }
-    let head = text.lines().next().unwrap_or_default().to_ascii_lowercase();
-    let names: Vec<_> = head.split('\t').collect();
-    let is_it = |(_, columns): &&(&str, &[&str])| columns.iter().all(|it| names.contains(it));
-    match TABLES.iter().find(is_it) {
-        Some((name, columns)) => Ok([((*name).to_owned(), parsed(text, columns)?)].into()),
-        None if head.is_empty() => Ok(BTreeMap::new()),
-        None => Err("is neither SQL of mysqldump nor a table of Nacos with its columns in the first line, as mysql --batch writes it".to_owned()),
-    }
-}
-
-/// Reads a table that has these columns.
+/// Reads one table from the output of `mysql --batch`.
 ///
 /// # Errors
-/// Why not, as a sentence.
+/// The file cannot be read, lacks one of `columns`, or has conflicting rows.
 pub(super) fn read(path: &Path, columns: &[&str]) -> Result<Vec<ColumnValues>, String> {
-    let shown = path.display();
-    let bytes = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-    let text = decoded(bytes).map_err(|place| format!("{shown}{place} is not UTF-8"))?;
-    parsed(&text, columns).map_err(|why| format!("{shown} {why}"))
-}
-
-fn parsed(text: &str, columns: &[&str]) -> Result<Vec<ColumnValues>, String> {
-    let mut lines = text.lines().filter(|line| !line.is_empty());
-    // An empty table has no line at all.
-    let Some(head) = lines.next() else { return Ok(Vec::new()) };
-    let names: Vec<_> = head.split('\t').map(str::to_ascii_lowercase).collect();
-    if let Some(absent) = columns.iter().find(|column| !names.iter().any(|name| name == *column)) {
-        return Err(format!(
-            "has no column {absent} in its first line: write it with mysql --batch -e 'select * from TABLE'"
-        ));
-    }
-    let row = |(number, line): (usize, &str)| {
-        let values: Vec<_> = line.split('\t').collect();
-        if values.len() != names.len() {
-            return Err(format!(
-                "has {} values in row {number}, not {}",
-                values.len(),
-                names.len()
-            ));
-        }
-        // A content is always there, and may be this word.
-        let is_there = |(name, value): &(&String, &str)| *value != "NULL" || *name == "content";
-        let columns = names.iter().zip(values).filter(is_there);
-        Ok(columns.map(|(name, value)| (name.clone(), plain(value))).collect())
+    let read_rows = || -> anyhow::Result<_> {
+        let bytes = file::load(path)?;
+        let rows = batch::parse(&bytes, columns)?;
+        let Some(kind) = batch::identify(bytes.trim_ascii_start()) else { return Ok(rows) };
+        let mut merged = Merged::default();
+        merged.add(path, single_table(kind, rows))?;
+        Ok(merged.tables.into_values().flat_map(|table| table.rows).map(|(_, row)| row).collect())
     };
-    (1..).zip(lines).map(row).collect()
+    let rows = read_rows().map_err(|error| in_file(path, &error))?;
+    Ok(rows.into_iter().map(|row| row.values).collect())
 }
 
-/// A value without the signs that keep it on its line.
-fn plain(value: &str) -> String {
-    let mut letters = value.chars();
-    let mut plain = String::new();
-    while let Some(letter) = letters.next() {
-        plain.push(match letter {
-            '\\' => match letters.next() {
-                Some('n') => '\n',
-                Some('t') => '\t',
-                Some('0') => '\0',
-                Some(other) => other,
-                None => '\\',
-            },
-            letter => letter,
-        });
-    }
-    plain
+fn in_file(path: &Path, error: &anyhow::Error) -> String {
+    format!("cannot import {}: {error:#}", path.display())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn single_table(kind: &'static NacosTable, rows: Vec<Row>) -> Dump {
+    Dump { tables: [(kind, TableData { rows, modified_at: None })].into(), warnings: Vec::new() }
+}
 
-    #[test]
-    fn rows_are_read_as_mysql_writes_them() {
-        let text = "username\tpassword\tenabled\r\nada\t$2a$10$x\t1\r\na\\tb\\\\c\tNULL\t0\r\n";
-        let rows = parsed(text, &["username"]).unwrap();
-        let value = |row: usize, name| rows[row].get(name).map(String::as_str);
-        assert_eq!((value(0, "username"), value(0, "password")), (Some("ada"), Some("$2a$10$x")));
-        assert_eq!((value(1, "username"), value(1, "password")), (Some("a\tb\\c"), None));
-        assert_eq!(value(1, "enabled"), Some("0"));
-        assert_eq!(parsed("", &["username"]), Ok(Vec::new()));
-        let tables = read_any("tenant_id\ttenant_name\nd\tDev\n").unwrap();
-        assert_eq!(tables["tenant_info"].len(), 1);
-        let tables = read_any("CREATE TABLE roles (role int);\n").unwrap();
-        assert!(tables["roles"].is_empty());
-        assert!(read_any("[a]\n").unwrap_err().contains("mysql --batch"));
-        for (text, why) in [
-            ("ada\t$2a$10$x\t1\n", "no column username"),
-            ("username\tpassword\nada\n", "1 values in row 1, not 2"),
-        ] {
-            assert!(parsed(text, &["username"]).unwrap_err().contains(why), "{text}");
+fn list_inputs(paths: &[PathBuf]) -> anyhow::Result<Vec<Input>> {
+    let mut inputs = Vec::new();
+    for path in paths {
+        if !path.is_dir() {
+            inputs.push(Input { path: path.clone(), is_explicit: true });
+            continue;
         }
+        let mut files = std::fs::read_dir(path)
+            .and_then(|entries| entries.map(|it| Ok(it?.path())).collect::<Result<Vec<_>, _>>())
+            .with_context(|| format!("cannot list directory {}", path.display()))?;
+        ensure!(
+            !path.join("toc.dat").exists(),
+            "{} is a pg_dump archive. Convert it to SQL with pg_restore -f nacos.sql ARCHIVE",
+            path.display()
+        );
+        files.sort();
+        inputs.extend(files.into_iter().map(|path| Input { path, is_explicit: false }));
     }
+    Ok(inputs)
+}
+
+fn add_file<'a>(merged: &mut Merged<'a>, input: &'a Input) -> anyhow::Result<()> {
+    let bytes = file::load(&input.path)?;
+    // `mysql --batch` prints nothing for an empty table.
+    if bytes.trim_ascii().is_empty() {
+        return Ok(());
+    }
+    let dump = match batch::identify(&bytes) {
+        Some(kind) => single_table(kind, batch::parse(&bytes, kind.signature)?),
+        None => dump::read(&bytes)?,
+    };
+    drop(bytes);
+    if dump.tables.is_empty() {
+        ensure!(!input.is_explicit, NO_TABLES);
+        merged.warnings.push(format!("skipped {}: no Nacos tables found", input.path.display()));
+        return Ok(());
+    }
+    merged.add(&input.path, dump)
 }

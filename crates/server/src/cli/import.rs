@@ -1,4 +1,4 @@
-//! `quorate access import` on the command line.
+//! Command-line definition of `quorate access import`.
 
 use clap::{ArgGroup, ArgMatches, Command};
 
@@ -9,31 +9,40 @@ use crate::administer::import::{ImportTask, UserSource};
 
 pub(super) fn command() -> Command {
     let import = Command::new("import")
-        .about("Takes over users, roles and permissions of a Nacos cluster: what is here stays")
+        .about("Import users, roles and permissions from Nacos")
         .group(ArgGroup::new("origin").args(["from", "users"]).required(true))
         .args(other_cluster())
         .arg(
-            option("users", "users", "FILE", "Its table users, as mysql --batch writes it")
+            option("users", "users", "FILE", "Nacos users table, exported with mysql --batch")
                 .requires("roles"),
         )
-        .arg(option("roles", "roles", "FILE", "Its table roles").requires("users"))
         .arg(
-            option("permissions", "permissions", "FILE", "Its table permissions").requires("users"),
+            option("roles", "roles", "FILE", "Nacos roles table, exported with mysql --batch")
+                .requires("users"),
         )
-        .arg(switch("dry_run", "dry-run", "Say what would be done, and write nothing"))
-        .arg(switch("replace", "replace", "Overwrite what is here and differs"));
+        .arg(
+            option(
+                "permissions",
+                "permissions",
+                "FILE",
+                "Nacos permissions table, exported with mysql --batch",
+            )
+            .requires("users"),
+        )
+        .arg(switch("dry_run", "dry-run", "Show the changes without applying them"))
+        .arg(switch("replace", "replace", "Overwrite existing users and roles that differ"));
     Command::new("access")
-        .about("Takes over who may do what from elsewhere")
+        .about("Import access control data from Nacos")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .args(server_flags())
-        .arg(switch("json", "json", "JSON instead of lines").global(true))
+        .arg(switch("json", "json", "Print the output as JSON").global(true))
         .subcommand(import)
 }
 
 pub(super) fn task(flags: &ArgMatches, environment: impl Fn(&str) -> Option<String>) -> AccessTask {
     let (reach, is_json) = (reach(flags, environment), flags.get_flag("json"));
-    // clap has checked that it is there.
+    // clap guarantees that the subcommand is present.
     let flags = flags.subcommand().map_or(flags, |(_, flags)| flags);
     let text = |key: &str| flags.get_one::<String>(key).cloned();
     let origin = match text("users") {

@@ -55,10 +55,10 @@ impl<'a> Merged<'a> {
 impl<'a> MergedTable<'a> {
     /// Adds a row unless an equal one exists.
     fn insert(&mut self, kind: &NacosTable, path: &'a Path, row: Row) -> anyhow::Result<()> {
-        let required = ["data_id", "group_id", "username"];
-        if let Some(column) =
-            required.iter().find(|it| kind.key.contains(it) && !row.values.contains_key(**it))
-        {
+        let is_required = |it: &&str| kind.key.contains(it) || kind.signature.contains(it);
+        let mut required =
+            ["data_id", "group_id", "content", "username"].into_iter().filter(is_required);
+        if let Some(column) = required.find(|column| !row.values.contains_key(*column)) {
             bail!("line {}: the row of table {} has no {column}", row.line, kind.name);
         }
         // `kp` is a constant of Nacos, and rows that differ only in it are the same namespace.

@@ -39,7 +39,7 @@ pub(super) struct Catalog {
 
 impl Catalog {
     pub(super) fn database(&self, name: &str) -> Database {
-        let name = if name == "public" { "" } else { name };
+        let name = if name == "public" || name == "$user" { "" } else { name };
         Database { connection: self.current.connection.clone(), name: name.to_owned() }
     }
 

@@ -124,14 +124,12 @@ fn alter_action(table: &mut Table, statement: &mut Statement<'_>) -> Result<(), 
     }
     if is_added || statement.accept("modify") {
         statement.accept("column");
-        let is_optional = statement.accept("if not exists");
+        statement.accept("if not exists");
         let (column, position) = column_definition(statement)?;
-        if is_optional && table.has_column(&column.name) {
-            return Ok(());
-        }
         if is_added {
-            if table.columns.is_some() && table.has_column(&column.name) {
-                return Err(Cause::Inexact(format!("column {:?} already exists", column.name)));
+            // Nacos's own `derby-schema.sql` adds a column that exists, which changes nothing.
+            if table.has_column(&column.name) {
+                return Ok(());
             }
             table.fill(&column)?;
         }

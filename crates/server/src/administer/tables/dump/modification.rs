@@ -73,8 +73,7 @@ fn target_columns(table: &mut Table, listed: Option<Vec<String>>) -> Result<Vec<
     }
     if table.columns.is_none() {
         table.classify(&names);
-    }
-    if let Some(name) = names.iter().find(|name| !table.has_column(name)) {
+    } else if let Some(name) = names.iter().find(|name| !table.has_column(name)) {
         return Err(no_such_column(name));
     }
     match names.iter().find(|name| names.iter().filter(|other| other == name).count() > 1) {

@@ -108,6 +108,22 @@ pub(crate) const IMPORTED_COLUMNS: [&str; 25] = [
     "username",
 ];
 
+/// The remaining columns of Nacos's schema.
+pub(super) const OTHER_COLUMNS: [&str; 12] = [
+    "create_source",
+    "ext_info",
+    "gmt_create",
+    "gmt_modified",
+    "id",
+    "kp",
+    "md5",
+    "nid",
+    "op_type",
+    "src_ip",
+    "src_user",
+    "tag_type",
+];
+
 impl NacosTable {
     pub(crate) fn named(name: &[u8]) -> Option<&'static Self> {
         TABLES.iter().find(|table| table.name.as_bytes().eq_ignore_ascii_case(name))

@@ -72,7 +72,7 @@ struct Session<'a> {
     text: &'a [u8],
     /// The Nacos tables that each routine, prepared statement or variable refers to.
     indirect: BTreeMap<String, Kinds>,
-    /// The Nacos tables that a write to each table may change through a trigger.
+    /// The Nacos tables that a write to each table may change through a trigger or view.
     triggers: BTreeMap<String, Kinds>,
     /// Whether the statements belong to a `BEGIN … END` block.
     in_block: bool,
@@ -109,10 +109,13 @@ pub(super) fn execute(script: &[u8], dialect: Dialect) -> Result<Dump, SqlError>
 
 /// Returns the target if `statement`, which is after `verb`, is a write.
 fn write_target(verb: Token<'_>, mut statement: Statement<'_>) -> Option<QualifiedName> {
-    if verb.is("replace") && !statement.token.is("into") {
+    if verb.is("replace") && !statement.token.is("into")
+        || verb.is("drop") && !statement.token.is("table")
+    {
         return None;
     }
     statement.skip_any(&MODIFIERS);
+    statement.accept("if exists");
     let name = statement.qualified_name().ok()?;
     (!verb.is("update") || statement.token.is("set")).then_some(name)
 }
@@ -165,7 +168,7 @@ impl<'a> Session<'a> {
             if token == Token::End {
                 return Ok(nested);
             }
-            if token.is_any(&WRITES) && nested.is_empty() {
+            if (token.is_any(&WRITES) || token.is("drop")) && nested.is_empty() {
                 let target = write_target(token, Statement::new(self.lexer));
                 nested.extend(target.filter(|name| name.nacos_table().is_some()));
             }
@@ -208,6 +211,9 @@ impl<'a> Session<'a> {
             "drop" => self.drop(statement)?,
             "prepare" => drop(self.indirect.insert(statement.identifier()?, self.referenced())),
             "select" => {
+                if statement.tokens().any(|it| it.is("into") || it == Token::Symbol(b':')) {
+                    self.forget_variables();
+                }
                 self.reject(self.referenced_indirectly(), "calling a stored function");
                 if statement.seek("into") {
                     statement.skip_any(&["table"]);
@@ -219,6 +225,7 @@ impl<'a> Session<'a> {
             _ if first.is_any(&NEUTRAL) => {}
             _ => {
                 self.in_block = first.is_any(&["begin", "declare"]) && !is_mysql;
+                self.forget_variables();
                 self.reject(self.referenced(), "this kind of statement");
                 if !first.is_any(&OPAQUE) && self.warnings.len() < MAX_WARNINGS {
                     let line = self.line;
@@ -237,7 +244,10 @@ impl<'a> Session<'a> {
         }
         let start = statement;
         let name = statement.qualified_name()?;
-        self.reject(self.triggers.get(&name.name).cloned().unwrap_or_default(), "a trigger");
+        self.reject(
+            self.triggers.get(&name.name).cloned().unwrap_or_default(),
+            "a write through a trigger or view",
+        );
         if name.nacos_table().is_none() && !verb.is("truncate") {
             // A multi-table statement can also change a table that it names later.
             if verb.is_any(&["update", "delete"]) || name.name == "all" || name.name == "or" {
@@ -294,6 +304,11 @@ impl<'a> Session<'a> {
         let is_temporary = statement.accept("temporary") || statement.accept("temp");
         statement.skip_any(&["unlogged"]);
         if !statement.accept("table") {
+            if statement.seek("view")
+                && let Ok(view) = statement.qualified_name()
+            {
+                self.triggers.insert(view.name, self.referenced());
+            }
             return Ok(());
         }
         let is_optional = statement.accept("if not exists");

@@ -92,6 +92,13 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Marks the user variables of the current statement as unknown, because it may assign them.
+    pub(super) fn forget_variables(&mut self) {
+        for word in self.words().filter(|word| word.starts_with(b"@") && !word.starts_with(b"@@")) {
+            self.variables.insert(lowercase(word), NOT_EVALUATED);
+        }
+    }
+
     fn set_variable(&mut self, key: String, value: Value) -> Result<(), Cause> {
         let text = value.text().map(|text| text.to_ascii_lowercase());
         match (key.as_str(), text) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Cause, SqlError};
 use super::expression::{Expression, Scope};
-use super::schema::{IMPORTED_COLUMNS, NacosTable, Row, TableData};
+use super::schema::{IMPORTED_COLUMNS, NacosTable, OTHER_COLUMNS, Row, TableData};
 use super::value::{GENERATED, Value, Values, fold};
 
 /// Limit for the columns of one table. Nacos's widest table has 17.
@@ -68,8 +68,12 @@ impl Table {
         !self.is_unrelated && (!self.rows.is_empty() || self.failure.is_some())
     }
 
+    /// Without a definition, assumes that the table has the columns of Nacos's schema.
     pub(super) fn has_column(&self, name: &str) -> bool {
-        self.columns.as_ref().is_none_or(|columns| columns.iter().any(|it| it.name == name))
+        match &self.columns {
+            Some(columns) => columns.iter().any(|column| column.name == name),
+            None => IMPORTED_COLUMNS.contains(&name) || OTHER_COLUMNS.contains(&name),
+        }
     }
 
     /// Marks a table such as `users` as unrelated if it lacks the columns of Nacos's table.

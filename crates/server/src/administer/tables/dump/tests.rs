@@ -89,6 +89,8 @@ fn postgres_statements_are_applied() {
              COPY config_info (data_id, content) FROM stdin;\nc\tC:\\\\temp\\r\\n\\v\\101\n\\.\n",
             "c=C:\\temp\r\n\u{b}A",
         ),
+        (r#"SET search_path = "$user", public; DELETE FROM config_info;"#, ""),
+        ("ALTER TABLE config_info ADD content text;", "a=old b=two"),
         ("CREATE FUNCTION f() AS $$ SELECT 1; DELETE FROM config_info; $$;", "a=old b=two"),
     ] {
         assert_eq!(configs(format!("{POSTGRES}{statement}")), expected, "{statement}");
@@ -113,6 +115,9 @@ fn inexact_statements_fail_with_line_and_verb() {
         ("INSERT INTO config_info (data_id,content) VALUES ('c',0xff)", "INSERT"),
         ("INSERT INTO other VALUES (1) INSERT INTO config_info SET id=3", "INSERT"),
         ("LOAD DATA INFILE 'x' INTO TABLE config_info", "LOAD"),
+        ("SET @a=1 DROP TABLE IF EXISTS config_info", "SET"),
+        ("SET @a=1; SELECT 2 INTO @a; UPDATE config_info SET content=@a", "UPDATE"),
+        ("CREATE VIEW v AS SELECT * FROM config_info; DELETE FROM v", "DELETE"),
         ("ALTER TABLE config_info DROP COLUMN content", "ALTER"),
         ("ALTER TABLE other RENAME TO config_info", "ALTER"),
         ("RENAME TABLE config_info TO other", "RENAME"),
@@ -136,6 +141,7 @@ fn inexact_statements_fail_with_line_and_verb() {
     ] {
         assert_fails(format!("{POSTGRES}{statement}"), expected);
     }
+    assert_fails("DELETE FROM config_info WHERE dataid='a';", "no column \"dataid\"");
     assert_fails("INSERT INTO config_info VALUES (1);", "neither a column list");
     assert_fails("UPDATE config_info SET content='x';", "rows that are not in this file");
 }

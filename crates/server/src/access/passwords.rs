@@ -299,7 +299,6 @@ mod tests {
         assert!((GUESSES.0..=GUESSES.0 + at_once).contains(&checked), "{checked}");
     }
 
-    /// Check 45.
     #[tokio::test]
     async fn one_more_than_may_wait_is_sent_away() {
         let passwords = Passwords::new(Counter::default());

@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn knows_who_can_reach_it() {
-        let at = |text| Endpoint::parse(text).expect("a good endpoint");
+        let at = |text| Endpoint::parse(text).expect("a valid endpoint");
         for inside in ["127.0.0.1:1", "127.3.2.1:1", "[::1]:1", "localhost:1", "LOCALHOST:1"] {
             assert!(at(inside).is_loopback(), "{inside}");
         }

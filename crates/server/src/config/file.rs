@@ -217,7 +217,7 @@ mod tests {
         let written =
             saved(format!("log_format = \"json\"\n{line}\nheartbeat = \"1s\"\n").as_bytes());
         assert_eq!(written.mistakes, [format!("FILE, line 2: {expected}")], "{line}");
-        // The lines around it count.
+        // The surrounding lines are still parsed.
         assert_eq!(written.table.len(), 2, "{line}: {:?}", written.table);
     }
 

@@ -1,4 +1,4 @@
-//! Settings that are good, settings that are not, and what is said about them.
+//! Tests of settings validation and its error messages.
 
 mod certificates;
 mod named;
@@ -6,7 +6,7 @@ mod named;
 use super::settings::SETTINGS;
 use super::*;
 
-/// Flags and values, as on a command line.
+/// Validates settings that are given as flags and their values.
 fn config(flags: &[(&str, &str)]) -> Result<Config, Mistakes> {
     Config::from_settings(gather(flags, &[], None))
 }
@@ -34,7 +34,7 @@ fn show(endpoints: &[&Endpoint]) -> String {
 
 #[track_caller]
 fn places(flags: &[(&str, &str)], expected: &str) {
-    let config = config(flags).expect("good settings");
+    let config = config(flags).expect("valid settings");
     let Config { http_listen, grpc_listen, peer_listen, .. } = &config;
     let Config { advertise, advertise_http, advertise_grpc, .. } = &config;
     let shown =
@@ -100,7 +100,7 @@ fn every_setting_is_read() {
     let mut reader = Reader::new(gather(&all, &[], None));
     let _config = Config::read(&mut reader);
     assert_eq!(reader.settings.left(), Vec::<&str>::new());
-    // "?" is no value of any but the directory, and files that need not exist.
+    // `?` is invalid for every setting except the data directory and files that need not exist.
     let named = |flag: &str| {
         let start = format!("--{flag}: ");
         reader.mistakes.iter().filter(|line| line.starts_with(&start)).count()
@@ -168,7 +168,7 @@ fn a_node_alone_needs_no_more_than_where_its_clients_are() {
         "192.168.7.7:2000 192.168.7.7:3000 127.0.0.1:1000 127.0.0.1:1000 192.168.7.7:2000 \
          192.168.7.7:3000",
     );
-    // Clients are told the name, and the other nodes will find it there once there is a secret.
+    // Clients get the advertised name. Other nodes can use it once a cluster secret is set.
     alone(
         &[("http-listen", "[::]:8848"), ("advertise", "box")],
         "[::]:8848 [::]:9848 127.0.0.1:7848 box:7848 box:8848 box:9848",
@@ -185,7 +185,7 @@ fn a_node_that_others_are_to_reach_says_what_that_needs() {
     refused(&[open, ("join-only", "true")], &[advertise, secret]);
     refused(&[open, ("peers", "a:7848,b:7848"), ("advertise", "a")], &[secret]);
     refused(&[open, ("peer-listen", "0.0.0.0:7848")], &[advertise, secret]);
-    // With the secret others may come later.
+    // With a cluster secret, other nodes may join later, so the peer port is exposed.
     let file = secret_file(b"0123456789abcdef");
     let with_secret = ("cluster-secret-file", file.path().to_str().unwrap());
     refused(&[open, with_secret], &[advertise]);
@@ -388,7 +388,7 @@ fn rules_between_settings_are_told_at_the_one_that_was_written() {
         &[("form-body-max-bytes", "512MiB")],
         &["--form-body-max-bytes: body_in_flight_max_bytes must be at least form_body_max_bytes"],
     );
-    // Nobody knows what the wrong one was meant to be.
+    // The rules between settings are skipped when one of the values is invalid.
     refused(
         &[("raft-heartbeat", "2s"), ("raft-election-min", "?"), ("raft-election-max", "9s")],
         &["--raft-election-min: \"?\": expected a duration from 20ms to 1m, such as 100ms or 5s"],
@@ -452,7 +452,7 @@ fn a_file_that_cannot_be_read_hides_no_other_mistake() {
     let shown = file.path().display().to_string();
     let told = |path: &Path, flags: &[(&str, &str)]| {
         let Mistakes(lines) =
-            Config::from_settings(gather(flags, &[], Some(path))).expect_err("mistakes");
+            Config::from_settings(gather(flags, &[], Some(path))).expect_err("invalid settings");
         lines.iter().map(|line| line.replace(&shown, "FILE")).collect::<Vec<String>>()
     };
     assert_eq!(
@@ -465,7 +465,8 @@ fn a_file_that_cannot_be_read_hides_no_other_mistake() {
             "--raft-heartbeat: \"x\": expected a duration from 10ms to 10s, such as 100ms or 5s",
         ]
     );
-    // What the file may say is not missed: here a secret and an address.
+    // The unreadable file may set the secret and the advertised address, so neither is reported as
+    // missing.
     let open = [("peer-listen", "0.0.0.0:7848"), ("log-format", "xml")];
     let absent = "--config: cannot read /nowhere/q.toml: No such file or directory (os error 2)";
     let format = "--log-format: \"xml\": expected text or json";

@@ -110,7 +110,7 @@ impl<'a> SentService<'a> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is what map_err gives")]
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
 fn invalid(why: String) -> Refusal {
     Refusal::new(400, format!("Param check invalid:{why}"))
 }

@@ -1,4 +1,4 @@
-//! Certificates, keys and what is said about them.
+//! Tests of loading certificates and keys, and of the error messages.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn certificates_are_read_as_people_save_them() {
     let utf16: Vec<u8> =
         format!("\u{feff}{certificate}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (name, saved) in [
-        ("line ends of Windows", certificate.replace('\n', "\r\n").into_bytes()),
+        ("CRLF line endings", certificate.replace('\n', "\r\n").into_bytes()),
         (
             "a title above",
             format!("\u{feff}Bag Attributes: <No Attributes>\n{certificate}").into_bytes(),

@@ -1,4 +1,4 @@
-//! What settings are called: names of earlier releases, and names that were mistyped.
+//! Tests of renamed and misspelled setting names.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn names_of_earlier_releases_go_on_working() {
     assert_eq!((raft.heartbeat, raft.segment_bytes), (Duration::from_millis(50), 1 << 20));
     assert_eq!(raft.election_min, Duration::from_millis(300));
     assert!(reader.mistakes[0].starts_with("log_keep_bytes in "), "{:?}", reader.mistakes);
-    // The newer name wins.
+    // The current name takes precedence.
     let both = [("QUORATE_HEARTBEAT", "50ms"), ("QUORATE_RAFT_HEARTBEAT", "60ms")];
     let config = Config::from_settings(gather(&[], &both, None)).unwrap();
     assert_eq!(config.raft.heartbeat, Duration::from_millis(60));

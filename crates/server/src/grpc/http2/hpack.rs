@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(decoder.size, 68);
         // 34 bytes hold one entry but not two.
         assert_eq!(read(&mut decoder, "3f03 be"), Ok("a=b ".to_owned()));
-        assert_eq!(read(&mut decoder, "bf"), Err(MalformedHead), "it has gone");
+        assert_eq!(read(&mut decoder, "bf"), Err(MalformedHead), "the entry was evicted");
         assert_eq!(read(&mut decoder, "3fe1 1f"), Ok(String::new()), "4096");
         assert_eq!(read(&mut decoder, "3fe2 1f"), Err(MalformedHead), "4097");
     }

@@ -366,7 +366,7 @@ mod tests {
         while told(&mut matching, &keys(1..40)).is_some() {
             count += 1;
         }
-        assert_eq!(count, 3, "5 came, 40 and 50 left");
+        assert_eq!(count, 3, "5 was added, 40 and 50 were deleted");
     }
 
     #[test]

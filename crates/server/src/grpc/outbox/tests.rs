@@ -76,7 +76,7 @@ fn who_acknowledges_and_does_not_act_is_told_again() {
     outbox.changed(&key("a"), TENANT_ABSENT);
     assert_eq!(sent(&mut outbox, &mut now, 1), 1);
     outbox.changed(&key("a"), TENANT_ABSENT);
-    assert_eq!(sent(&mut outbox, &mut now, 2), 2, "a change counts anew");
+    assert_eq!(sent(&mut outbox, &mut now, 2), 2, "a new change resets the count");
     outbox.acted(&key("a"));
     assert_eq!(sent(&mut outbox, &mut now, 30), 0);
     // The client may act before its acknowledgment arrives.
@@ -103,7 +103,7 @@ fn what_is_not_acknowledged_is_tried_again_and_then_given_up() {
             return;
         }
     }
-    panic!("never given up");
+    panic!("the connection was never closed");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn an_acknowledgement_is_of_one_push() {
     outbox.acknowledged(1, true, later(6));
     outbox.acknowledged(2, false, later(6));
     outbox.look(later(20), later(20), "", || 0);
-    assert!(outbox.next(later(20), "", &Facts, || 3).is_some(), "the second was refused");
+    assert!(outbox.next(later(20), "", &Facts, || 3).is_some(), "the second push was rejected");
     outbox.acknowledged(3, true, later(20));
     assert!(outbox.notices.is_empty() && outbox.sent.is_empty());
 }

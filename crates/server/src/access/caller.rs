@@ -336,7 +336,8 @@ impl Caller {
         self.judged.as_ref().is_none_or(|judged| {
             let place = key.place();
             let (rights, action) = (&judged.session.rights, place.needed(Action::Read));
-            // In observe mode, listing the migration state is no denial that should block `auth enforce`.
+            // Listing the migration state in observe mode must not record a denial, which would
+            // block `auth enforce`.
             rights.may(action, place)
                 || !judged.is_enforced && rights.may(Action::Read, place)
                 || judged.shows(place)

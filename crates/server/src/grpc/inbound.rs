@@ -183,7 +183,11 @@ mod tests {
         let (budget, mut inbound) = (budget(), Inbound::new("gzip").unwrap());
         inbound.push(&packed(&message[5..]), &budget).unwrap();
         inbound.push(&message, &budget).unwrap();
-        assert_eq!(kinds(&mut inbound, &budget), ["A", "A"], "each message has its own compression flag");
+        assert_eq!(
+            kinds(&mut inbound, &budget),
+            ["A", "A"],
+            "each message has its own compression flag"
+        );
         inbound.push(&packed(&vec![0; MAX_MESSAGE + 1]), &budget).unwrap();
         assert_eq!(inbound.next(&budget).unwrap_err().code, GrpcCode::ResourceExhausted);
         let mut inbound = Inbound::new("").unwrap();

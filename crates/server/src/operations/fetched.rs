@@ -125,6 +125,6 @@ mod tests {
         assert_eq!(counted("other"), [("b".to_owned(), false)]);
         tokio::time::advance(LONGEST + Duration::from_secs(1)).await;
         fetched.watch(&[]);
-        assert_eq!(counted("k"), [("b".to_owned(), false)], "forgotten");
+        assert_eq!(counted("k"), [("b".to_owned(), false)], "tracking has expired");
     }
 }

@@ -141,7 +141,7 @@ impl NewsIndex {
         self.last
     }
 
-    /// Restarts the numbering after steady time was set back. A cursor that stayed ahead would make
+    /// Restarts the numbering after cluster time was set back. A cursor that stayed ahead would make
     /// another node skip changes.
     fn reset_if_ahead(&mut self, now: u64) {
         if now.saturating_add(SKEW) < self.last {

@@ -217,7 +217,10 @@ mod tests {
         assert!(bench.leases.ask(&who(1), all(), bench.at(0)));
         assert_eq!((bench.steps(499), bench.steps(500).len()), (vec![], 1));
         let id = bench.leases.last_id;
-        assert!(!bench.leases.acknowledged(who(2).address, id), "another's");
+        assert!(
+            !bench.leases.acknowledged(who(2).address, id),
+            "acknowledgment from another client"
+        );
         assert!(bench.leases.acknowledged(who(1).address, id));
         assert!(!bench.leases.acknowledged(who(1).address, id), "twice");
         assert_eq!(bench.steps(15_000), []);

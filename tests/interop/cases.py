@@ -1,14 +1,14 @@
-"""What the Python clients' scripts share: how a case is told, and what it is done with."""
+"""Result reporting and assertions shared by the Python client scripts."""
 
 import os
 
 GROUP = "interop"
-# Who has credentials logs in first.
+# A client with credentials logs in before its first request.
 LOGIN = {
     "username": os.environ.get("CLIENT_USER", "nacos"),
     "password": os.environ.get("CLIENT_PASSWORD", "nacos"),
 }
-# Longer than a long poll of the clients before 2.0.
+# Longer than the long-poll timeout of 1.x clients.
 SOON = 45
 UNICODE = "配置 ✓ 😀 \n\t&=+%#\"'<>"
 
@@ -16,7 +16,7 @@ failed = 0
 
 
 def told(name, error=None):
-    """Prints the line of a case."""
+    """Prints the result of a case."""
     global failed
     if error is None:
         print("ok  ", name, flush=True)
@@ -30,11 +30,11 @@ def same(expected, found):
 
 
 def shown(instances):
-    """Ports and versions, in order: "1=a 2=b"."""
+    """Formats instances as sorted port=version pairs, such as "1=a 2=b"."""
     return " ".join(sorted(f"{port}={version}" for port, version in instances))
 
 
 def end():
-    """Prints whether all passed, and gives the exit code."""
+    """Prints the summary and returns the exit code."""
     print("all passed" if failed == 0 else f"{failed} failed", flush=True)
     return 1 if failed else 0

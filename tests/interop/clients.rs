@@ -1,4 +1,4 @@
-//! How the clients are had: each is fetched from its registry and compiled once, for all tests.
+//! Installs the Nacos clients. Each is downloaded and compiled once and shared by all tests.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
 
-/// For fetching a client and compiling what it depends on, beside all other tests.
+/// Timeout for downloading and compiling a client while other tests run.
 const INSTALL: Duration = Duration::from_secs(400);
 
 /// The one client that CI may skip, because not all of its Maven artifacts resolve yet.
@@ -27,17 +27,17 @@ pub(crate) enum Client {
     Node,
 }
 
-/// What is asked of it.
+/// The group of cases that a client runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subject {
     Configurations,
     Services,
 }
 
-/// Where something is installed, or why it cannot be had.
+/// An installation path, or the reason why the installation failed.
 type Installed = Result<PathBuf, String>;
 
-/// What was installed already, by the names of its directories.
+/// Installation results, by directory name.
 static INSTALLED: Mutex<BTreeMap<String, Arc<OnceCell<Installed>>>> = Mutex::new(BTreeMap::new());
 
 /// Runs `install` at most once per name, with a directory that is kept between runs. A failure
@@ -57,12 +57,12 @@ pub(crate) async fn once(name: &str, install: impl AsyncFnOnce(PathBuf) -> Insta
     installed
 }
 
-/// Runs a command to its end. The error tells why it is no success.
+/// Runs a command to completion. On failure, the error includes its output.
 pub(crate) async fn run(command: &mut Command) -> Result<Output, String> {
     let name = format!("{:?}", command.as_std());
     let output = tokio::time::timeout(INSTALL, command.kill_on_drop(true).output())
         .await
-        .map_err(|_| format!("{name}: not done within {INSTALL:?}"))?
+        .map_err(|_| format!("{name}: timed out after {INSTALL:?}"))?
         .map_err(|error| format!("{name}: {error}"))?;
     if output.status.success() {
         return Ok(output);
@@ -76,7 +76,7 @@ fn sources() -> PathBuf {
 }
 
 impl Client {
-    /// As the table names it.
+    /// Returns the client's name in the result table.
     pub(crate) fn name(self) -> String {
         match self {
             Self::Java(version) => format!("Java nacos-client {version}"),
@@ -87,7 +87,7 @@ impl Client {
         }
     }
 
-    /// What runs it; the addresses of the nodes are still to be added.
+    /// Returns the command that runs the client. The caller appends the node addresses.
     pub(crate) async fn command(self, subject: Subject) -> Result<Command, String> {
         let is_naming = subject == Subject::Services;
         let mut command;
@@ -104,7 +104,7 @@ impl Client {
                     (_, false) => "python3_client.py",
                     (_, true) => "python3_naming.py",
                 };
-                // Its modules are beside it, and nothing is written there.
+                // Keep Python from writing bytecode into the source directory.
                 command.arg(sources().join(script)).env("PYTHONDONTWRITEBYTECODE", "1");
             }
             Self::Go | Self::Rust => {
@@ -115,7 +115,8 @@ impl Client {
             Self::Node => {
                 let script = if is_naming { "node_naming.mjs" } else { "node_client.mjs" };
                 command = Command::new("node");
-                // The client's processes find each other over a local port; it is not 7777 here.
+                // The client's processes coordinate over a local port. Use a free one instead of
+                // the default 7777.
                 let free = TcpListener::bind("0.0.0.0:0").unwrap();
                 let port = free.local_addr().unwrap().port().to_string();
                 command.arg(node().await?.join(script)).env("NODE_CLUSTER_CLIENT_PORT", port);
@@ -125,7 +126,7 @@ impl Client {
     }
 }
 
-/// A virtual environment of its own.
+/// Installs the client in its own virtual environment.
 async fn python(version: &str) -> Installed {
     once(&format!("python-{version}"), async |directory| {
         let python = directory.join("bin/python");
@@ -138,7 +139,7 @@ async fn python(version: &str) -> Installed {
     .await
 }
 
-/// Compiles a program by Maven, and gives the file that has its class path.
+/// Compiles a program with Maven and returns its class path.
 pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Result<String, String> {
     let directory = once(name, async |directory| {
         let copy = [sources().join(program), directory.clone()];
@@ -154,10 +155,10 @@ pub(crate) async fn compile(name: &str, program: &str, defines: &[&str]) -> Resu
     Ok(format!("{}:{libraries}", directory.join("target/classes").display()))
 }
 
-/// A Java that keeps what it keeps at home in its working directory.
+/// Returns a Java command that uses its working directory as the home directory.
 pub(crate) fn java(class_path: &str) -> Command {
     let mut command = Command::new("java");
-    // Its home is that of the user's entry, whatever the environment says.
+    // Java takes the home directory from the user database and ignores `HOME`.
     command.args(["-Duser.home=.", "-Xmx256m", "-cp", class_path]);
     command
 }
@@ -166,7 +167,7 @@ pub(crate) async fn java_client(version: &str) -> Result<String, String> {
     let is_newer = version.starts_with('3');
     let defines = [
         &*format!("-Dnacos.version={version}"),
-        // What older clients do not have would not compile.
+        // `NewerClient` does not compile against older clients.
         if is_newer { "-Dexcluded=none" } else { "-Dexcluded=NewerClient.java" },
     ];
     compile(&format!("java-{version}"), "java", &defines).await
@@ -188,7 +189,7 @@ async fn rust() -> Installed {
         let mut build = Command::new(env!("CARGO"));
         build.args(["build", "--quiet", "--locked"]).current_dir(sources().join("rust"));
         build.arg("--target-dir").arg(&directory);
-        // What this test's own build was told is not meant for that one.
+        // Do not pass this test's compiler flags to the client's build.
         build.env_remove("CARGO_ENCODED_RUSTFLAGS").env_remove("RUSTFLAGS");
         run(&mut build).await?;
         Ok(directory.join("debug/rust-client"))
@@ -198,7 +199,7 @@ async fn rust() -> Installed {
 
 async fn node() -> Installed {
     once("node", async |directory| {
-        // Modules are looked for beside the script that asks for them.
+        // Node.js resolves modules relative to the script, so copy the scripts.
         for name in ["package.json", "node_client.mjs", "node_naming.mjs"] {
             let copied = fs::copy(sources().join(name), directory.join(name));
             copied.map_err(|error| error.to_string())?;

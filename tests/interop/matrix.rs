@@ -1,23 +1,23 @@
-//! The tables of clients and cases. Each client must do each case, or lack it for a reason that it
-//! says; a table is printed when its last client is through.
+//! Result tables of clients and cases. Each client must pass each case or report why it is
+//! unsupported. A table is printed when its last client finishes.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use super::clients::Subject;
 
-/// A table, and its rows so far.
+/// A result table and the rows collected so far.
 struct Table {
     title: &'static str,
-    /// The cases, as clients print them, and their columns.
+    /// Each case's name as clients print it, and its column header.
     cases: &'static [(&'static str, &'static str)],
-    /// The last so many need more than one node.
+    /// Number of cases at the end of the list that kill a node and so require a multi-node cluster.
     with_kill: usize,
     clients: usize,
     rows: Mutex<BTreeMap<String, Row>>,
 }
 
-/// What a client's row says: a cell for each case, or why there is none; and reasons.
+/// One client's results: a cell per case (none if the client was skipped), and notes.
 #[derive(Debug, Default)]
 struct Row {
     cells: Vec<&'static str>,
@@ -73,7 +73,7 @@ const fn table(subject: Subject) -> &'static Table {
     }
 }
 
-/// Enters what a client printed; a case that is missing fails the test.
+/// Records a client's output. Panics if a case is missing or failed.
 pub(crate) fn enter(client: &str, subject: Subject, said: &[String], with_kill: bool) {
     let table = table(subject);
     let count = table.cases.len() - if with_kill { 0 } else { table.with_kill };
@@ -91,17 +91,17 @@ pub(crate) fn enter(client: &str, subject: Subject, said: &[String], with_kill: 
             missing.push(case);
         }
     }
-    // Cases of one client alone have no column.
+    // Client-specific cases have no column and are listed as notes.
     let is_known = |line: &&String| table.cases.iter().any(|(case, _)| line.contains(case));
     let others = said.iter().filter(|line| line.starts_with("ok   ") || line.starts_with("lacks "));
     row.notes.extend(others.filter(|line| !is_known(line)).cloned());
     if with_kill {
         table.put(client, row);
     }
-    assert!(missing.is_empty(), "{client} did not do {missing:?}: {said:#?}");
+    assert!(missing.is_empty(), "{client} did not pass {missing:?}: {said:#?}");
 }
 
-/// Enters that a client could not be had.
+/// Records that a client could not be installed.
 pub(crate) fn skip(client: &str, subject: Subject, why: &str) {
     let why = why.lines().next().unwrap_or_default();
     table(subject).put(client, Row { cells: Vec::new(), notes: vec![format!("SKIP: {why}")] });

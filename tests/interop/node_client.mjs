@@ -1,19 +1,19 @@
-// What a service does with configurations, through npm nacos 2.6.3 (HTTP 1.x). Arguments: the
-// addresses of the nodes. Prints a line for each case; asks for a node to be killed by the line KILL
-// and goes on when it reads a line.
+// Config cases for the npm package nacos 2.6.3 (1.x HTTP API). Arguments: the node addresses.
+// Prints one line per case. Prints KILL to request that a node be killed, then waits for a line on
+// standard input.
 //
-// What this client sends, read in its source and recorded with a stub server:
+// Client behavior, from its source and from requests recorded with a stub server:
 //
-// - Its configuration half knows /nacos/v1/cs/configs and /nacos/v1/cs/configs/listener; with
-//   addresses given it asks for no server list.
-// - A publish is a form with "charset=utf8" (no hyphen) behind its media type; tenant, type and
-//   appName are sent empty when they have no value. get and delete use the query string, with an
-//   empty tenant, and carry the form's Content-Type without having a body.
-// - Any 200 counts as success, 404 as absent; after anything else it tries the next address.
-// - Its poll is a form with three words a line (four with a namespace, and then the field tenant
-//   beside it), held for 30 s; the answer is decoded with decodeURIComponent.
-// - UTF-8 throughout; it would take GBK only if an answer's Content-Type said so. Every request
-//   carries a signature header, made with an empty key when none is configured.
+// - It uses /nacos/v1/cs/configs and /nacos/v1/cs/configs/listener. Given addresses, it does not
+//   request a server list.
+// - A publish is a form whose media type has "charset=utf8" (no hyphen). Unset tenant, type and
+//   appName are sent empty. Get and delete use the query string with an empty tenant, and send the
+//   form Content-Type without a body.
+// - Any 200 is success and 404 is absent. On any other status it tries the next address.
+// - A long poll is a form with three fields per line (four with a namespace, plus a tenant
+//   parameter), held for 30 s. The response is decoded with decodeURIComponent.
+// - It uses UTF-8, unless a response's Content-Type specifies GBK. Every request has a signature
+//   header, computed with an empty key if none is configured.
 
 import assert from 'node:assert/strict';
 import nacos from 'nacos';
@@ -39,16 +39,16 @@ async function check(name, body) {
 async function connect(serverAddr, namespace) {
   const made = new nacos.NacosConfigClient({
     serverAddr,
-    // Not used for anything but a name: clients of one name in a process share one's connection.
+    // Used only as a name: clients with the same name in one process share a connection.
     endpoint: `client-${(clients += 1)}`,
     namespace,
-    // Who has credentials puts them into each request.
+    // This client sends its credentials with every request.
     username: process.env.CLIENT_USER ?? 'nacos',
     password: process.env.CLIENT_PASSWORD ?? 'nacos',
     requestTimeout: 6000,
     cacheDir: `${process.cwd()}/cache`,
   });
-  // A node that is gone is told of here, and the next one is tried.
+  // The client reports an unreachable node here, then tries the next one.
   made.on('error', () => {});
   await made.ready();
   return made;
@@ -69,7 +69,7 @@ async function eventually(action) {
     try {
       if (await action()) return;
     } catch {
-      // The node that it asked is gone.
+      // The queried node is down.
     }
     await sleep(500);
   }
@@ -121,7 +121,7 @@ await check('namespaces are apart', async () => {
   await becomes(inside, 'plain', 'inside');
   await becomes(client, 'plain', nodes.at(-1));
 });
-console.log('lacks compare and set: the client has none');
+console.log('lacks compare and set: not supported by this client');
 await check('a listener hears of creation, change and removal', async () => {
   client.subscribe({ dataId: 'heard', group: GROUP }, (content) => heard.push(content));
   for (const content of ['created', 'changed']) {
@@ -164,5 +164,5 @@ if (nodes.length > 1) {
   });
 }
 console.log(failed === 0 ? 'all passed' : `${failed} failed`);
-// Polls that are still held would keep the process alive.
+// Pending long polls would keep the process alive.
 process.exit(failed === 0 ? 0 : 1);

@@ -1,10 +1,13 @@
-// What a service does with services, through npm nacos 2.6.3 (HTTP 1.x). Arguments: the addresses of
-// the nodes. Prints a line for each case; asks for a node to be killed by the line KILL and goes on
-// when it reads a line.
+// Naming cases for the npm package nacos 2.6.3 (1.x HTTP API). Arguments: the node addresses.
+// Prints one line per case. Prints KILL to request that a node be killed, then waits for a line on
+// standard input.
 //
-// What this client does, read in its source: it asks for a list every `cacheMillis` and passes an
-// empty one over, so that the last instance of a service is never missed by who has seen it; its
-// first beat comes up to 10 s after a registration; a weight of 0 is sent as 1.
+// Client behavior, from its source:
+//
+// - It polls the instance list every `cacheMillis` and ignores an empty list, so it never sees the
+//   removal of a service's last instance.
+// - Its first heartbeat comes up to 10 s after a registration.
+// - It sends a weight of 0 as 1.
 
 import assert from 'node:assert/strict';
 import nacos from 'nacos';
@@ -28,11 +31,11 @@ async function check(name, body) {
 
 async function connect(serverList, namespace = 'public') {
   const silent = { info() {}, warn() {}, error() {}, debug() {} };
-  // Who has credentials puts them into each request.
+  // This client sends its credentials with every request.
   const { CLIENT_USER: username = 'nacos', CLIENT_PASSWORD: password = 'nacos' } = process.env;
   const user = { username, password };
   const made = new nacos.NacosNamingClient({ logger: silent, serverList, namespace, ...user });
-  // A node that is gone is told of here, and the next one is tried.
+  // The client reports an unreachable node here, then tries the next one.
   made.on('error', () => {});
   made._hostReactor.on('error', () => {});
   await made.ready();
@@ -45,7 +48,7 @@ function instance(port, version = 'a', more = {}) {
 
 const shown = (hosts) => hosts.map((host) => `${host.port}=${host.metadata.version}`).sort().join(' ');
 
-/** What a client that has seen nothing yet finds: asked of the server. */
+/** Queries the server through a new client, which has no cached list. */
 async function listed(servers, service, group = GROUP, namespace = 'public') {
   const asking = await connect(servers, namespace);
   const hosts = await asking.getAllInstances(service, group, '', false);
@@ -67,7 +70,7 @@ async function eventually(action) {
     try {
       return await action();
     } catch {
-      // The node that it asked is gone.
+      // The queried node is down.
     }
     await sleep(500);
   }
@@ -129,7 +132,7 @@ await check('unsubscribe', async () => {
   await sleep(2000);
   assert.deepEqual(heard.lists, []);
 });
-console.log('lacks batch registration: the client has none');
+console.log('lacks batch registration: not supported by this client');
 await check('weights', async () => {
   await client.registerInstance('weights', instance(1, 'a', { weight: 2.5 }), GROUP);
   await becomes('1=a', servers, 'weights');

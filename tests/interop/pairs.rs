@@ -1,5 +1,5 @@
-//! Applications that find each other by the cluster: Spring Cloud and Apache Dubbo, each with
-//! providers and a consumer in one process, and a node that is killed while they call.
+//! Service discovery with Spring Cloud and Apache Dubbo. Each application runs its providers and a
+//! consumer in one process, and a node is killed during the calls.
 
 use super::clients::{compile, java};
 use super::{assert_no_failure, drive};
@@ -19,13 +19,13 @@ async fn check(name: &str, program: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: an application"]
+#[ignore = "long: builds a Java application"]
 async fn a_spring_cloud_provider_and_its_consumer() {
     check("Spring Cloud", "spring").await;
 }
 
 #[tokio::test]
-#[ignore = "long: an application"]
+#[ignore = "long: builds a Java application"]
 async fn an_apache_dubbo_provider_and_its_consumer() {
     check("Apache Dubbo", "dubbo").await;
 }

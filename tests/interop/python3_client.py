@@ -1,7 +1,8 @@
-"""What a service does with configurations, through nacos-sdk-python from 2.0 on (gRPC).
+"""Config cases for nacos-sdk-python 2.0 and later (gRPC).
 
-Arguments: the addresses of the nodes. Prints a line for each case; asks for a node to be killed
-by the line KILL and goes on when it reads a line. With LASTS it publishes and gets for so many seconds.
+Arguments: the node addresses. Prints one line per case. Prints KILL to request that a node be
+killed, then waits for a line on standard input. With LASTS set, publishes and reads for that
+many seconds.
 """
 
 import asyncio
@@ -24,7 +25,7 @@ async def check(name, body):
     try:
         await body()
         told(name)
-    except Exception as error:  # any failure is a line  # noqa: BLE001
+    except Exception as error:  # report any failure as a result  # noqa: BLE001
         told(name, error)
 
 
@@ -36,7 +37,7 @@ async def connect(servers, namespace=""):
         files = {name: f"{folder}/{file}" for name, file in files.items()}
         builder = builder.tls_config(TLSConfig(enabled=True, **files))
     config = builder.log_level("ERROR").grpc_config(GRPCConfig(grpc_timeout=5000)).build()
-    # Without it a failed read is answered from a file.
+    # Otherwise a failed read falls back to the local cache file.
     config.disable_use_config_cache = True
     return await NacosConfigService.create_config_service(config)
 
@@ -64,10 +65,10 @@ async def eventually(action):
         try:
             if await action():
                 return
-        except Exception:  # the node that it asked is gone  # noqa: BLE001, S110
+        except Exception:  # the queried node is down  # noqa: BLE001, S110
             pass
         await asyncio.sleep(0.5)
-    raise AssertionError("never answered")
+    raise AssertionError("all attempts failed")
 
 
 async def main(nodes):
@@ -79,7 +80,7 @@ async def main(nodes):
         for _ in range(10):
             if await asyncio.wait_for(heard.get(), SOON) == expected:
                 return
-        raise AssertionError(f"other things heard than {expected}")
+        raise AssertionError(f"too many notifications other than {expected}")
 
     async def publish_get():
         same(True, await publish(client, "plain", "a=1"))
@@ -117,11 +118,11 @@ async def main(nodes):
             param = ConfigParam(data_id="cas", group=GROUP, content=content, cas_md5=md5)
             return await client.publish_config(param)
 
-        first = hashlib.md5(b"1").hexdigest()  # what the server compares
+        first = hashlib.md5(b"1").hexdigest()  # the server compares MD5s
         same(True, await cas("2", first))
         try:
             won = await cas("3", first)
-        except Exception:  # how this client tells of it  # noqa: BLE001
+        except Exception:  # this client raises on a mismatch  # noqa: BLE001
             won = False
         same(False, won)
         await becomes(client, "cas", "2")
@@ -160,7 +161,7 @@ async def main(nodes):
             if not left:
                 return
             await asyncio.sleep(0.1)
-        raise AssertionError(f"{len(left)} were not heard of")
+        raise AssertionError(f"{len(left)} listeners were not notified")
 
     async def after():
         await eventually(lambda: publish(client, "plain", "after"))
@@ -196,7 +197,7 @@ async def main(nodes):
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.readline)
         await check("publish, get with a node killed", after)
         await check("a listener hears with a node killed", listen_after)
-    # Its tasks that look for the killed node would be waited for.
+    # A normal exit would wait for the client's tasks that reconnect to the killed node.
     os._exit(end())
 
 

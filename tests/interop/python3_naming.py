@@ -1,7 +1,7 @@
-"""What a service does with services, through nacos-sdk-python from 2.0 on (gRPC).
+"""Naming cases for nacos-sdk-python 2.0 and later (gRPC).
 
-Arguments: the addresses of the nodes. Prints a line for each case; asks for a node to be killed
-by the line KILL and goes on when it reads a line.
+Arguments: the node addresses. Prints one line per case. Prints KILL to request that a node be
+killed, then waits for a line on standard input.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ async def check(name, body):
     try:
         await body()
         told(name)
-    except Exception as error:  # any failure is a line  # noqa: BLE001
+    except Exception as error:  # report any failure as a result  # noqa: BLE001
         told(name, error)
 
 
@@ -40,7 +40,7 @@ async def connect(servers, namespace=""):
     builder = builder.username(LOGIN["username"]).password(LOGIN["password"])
     builder = builder.cache_dir(f"{os.getcwd()}/cache-{clients}").load_cache_at_start(False)
     config = builder.log_level("ERROR").grpc_config(GRPCConfig(grpc_timeout=5000)).build()
-    # Without it the last instance of a service is never missed.
+    # Otherwise the client ignores the removal of a service's last instance.
     config.set_update_cache_when_empty(True)
     return await NacosNamingService.create_naming_service(config)
 
@@ -68,7 +68,7 @@ def ports(instances):
 
 
 async def instances(client, service, group=GROUP, healthy_only=None):
-    """Subscribes at the first call; what it gives is kept up to date by pushes."""
+    """Returns the client's cached list. The first call subscribes, and pushes update it."""
     asked = ListInstanceParam(
         service_name=service, group_name=group, subscribe=True, healthy_only=healthy_only
     )
@@ -76,7 +76,7 @@ async def instances(client, service, group=GROUP, healthy_only=None):
 
 
 async def close(client):
-    # Before 3.0 there is nothing to wait for in it, and it says so after it is done.
+    # Before 3.0, the client awaits a non-awaitable value and raises after the work is done.
     try:
         await client.shutdown()
     except TypeError:
@@ -97,7 +97,7 @@ async def eventually(action):
     for left in range(20, -1, -1):
         try:
             return await action()
-        except Exception:  # the node that it asked is gone
+        except Exception:  # the queried node is down
             if left == 0:
                 raise
         await asyncio.sleep(0.5)
@@ -119,7 +119,7 @@ class Heard:
             try:
                 found = await asyncio.wait_for(self.lists.get(), SOON)
             except TimeoutError:
-                raise AssertionError(f"not heard: {expected}, but {others}") from None
+                raise AssertionError(f"no notification for {expected}; received {others}") from None
             if found == expected:
                 return
             others.append(found)
@@ -238,7 +238,8 @@ async def main(nodes):
             await one.hears(" ".join([*whole, "200=b"]))
 
     async def nothing_missed():
-        # What the clients keep was never without one of them: that would have been heard.
+        # If a client's cached list had ever lost an instance, its subscriber would have been
+        # notified.
         for one in all_heard:
             while not one.lists.empty():
                 same(True, set(one.lists.get_nowait().split()) >= set(whole))
@@ -259,7 +260,7 @@ async def main(nodes):
         await check("register with a node killed", after)
         await check("subscribers hear with a node killed", hear_after)
         await check("no instance is missed with a node killed", nothing_missed)
-    # Its tasks that look for the killed node would be waited for.
+    # A normal exit would wait for the client's tasks that reconnect to the killed node.
     os._exit(end())
 
 

@@ -1,18 +1,19 @@
-"""What a service does with configurations, through nacos-sdk-python 1.0.0 (HTTP 1.x).
+"""Config cases for nacos-sdk-python 1.0.0 (1.x HTTP API).
 
-Arguments: the addresses of the nodes. Prints a line for each case; asks for a node to be killed by
-the line KILL and goes on when it reads a line.
+Arguments: the node addresses. Prints one line per case. Prints KILL to request that a node be
+killed, then waits for a line on standard input.
 
-What this client sends, read in its source and recorded with a stub server:
+Client behavior, from its source and from requests recorded with a stub server:
 
-- It knows /nacos/v1/cs/configs and /nacos/v1/cs/configs/listener; no login without a user name.
-- A publish is a POST whose parameters are all in the query string, with an empty body and no
-  Content-Type; a space is sent as "+". get and delete use the query string too.
-- Only the body "true" counts as success. 404 on a get means absent. On 500, 502 and 503 it tries
-  the next server; it gives up after 3 s, before the server's own 5 s.
-- Its poll is a form, encoded once, held for 30 s. Without a namespace its lines end in an empty
-  fourth word, and the md5 of a key that it has not seen is empty: its first poll is answered at
-  once when the key exists. It never asks not to be held.
+- It uses /nacos/v1/cs/configs and /nacos/v1/cs/configs/listener, and logs in only if it has a
+  user name.
+- A publish is a POST with all parameters in the query string, an empty body and no
+  Content-Type. A space is sent as "+". Get and delete also use the query string.
+- Only the body "true" is success, and 404 on a get is absent. On 500, 502 and 503 it tries the
+  next server. It times out after 3 s, before the server's 5 s deadline.
+- A long poll is a form, encoded once and held for 30 s. Without a namespace, each line ends in
+  an empty fourth field. An unseen key has an empty MD5, so the first poll returns immediately
+  if the key exists. It never sends the no-hangup header.
 """
 
 import os
@@ -31,12 +32,12 @@ def check(name, body):
     try:
         body()
         told(name)
-    except Exception as error:  # any failure is a line  # noqa: BLE001
+    except Exception as error:  # report any failure as a result  # noqa: BLE001
         told(name, error)
 
 
 def connect(servers, namespace=""):
-    """A client with its log and caches in the working directory."""
+    """Returns a client that keeps its log and caches in the working directory."""
     made = NacosClient(
         servers,
         namespace=namespace,
@@ -63,10 +64,10 @@ def eventually(action):
         try:
             if action():
                 return
-        except Exception:  # the node that it asked is gone  # noqa: BLE001, S110
+        except Exception:  # the queried node is down  # noqa: BLE001, S110
             pass
         time.sleep(0.5)
-    raise AssertionError("never answered")
+    raise AssertionError("all attempts failed")
 
 
 def main(nodes):
@@ -78,7 +79,7 @@ def main(nodes):
         for _ in range(10):
             if heard.get(timeout=SOON) == expected:
                 return
-        raise AssertionError(f"other things heard than {expected}")
+        raise AssertionError(f"too many notifications other than {expected}")
 
     def publish_get():
         for node in nodes:
@@ -132,7 +133,7 @@ def main(nodes):
             client.add_config_watcher(f"many-{number}", GROUP, listener)
         for number in range(500):
             same(True, other.publish_config(f"many-{number}", GROUP, "told"))
-        assert all_told.wait(2 * SOON), f"{len(left)} were not heard of"
+        assert all_told.wait(2 * SOON), f"{len(left)} listeners were not notified"
 
     def after():
         eventually(lambda: client.publish_config("plain", GROUP, "after"))
@@ -147,7 +148,7 @@ def main(nodes):
     print("lacks 1 MiB: the client puts the content into the request's line, which is limited")
     check("remove", remove)
     check("namespaces are apart", namespaces)
-    print("lacks compare and set: the client has none")
+    print("lacks compare and set: not supported by this client")
     check("a listener hears of creation, change and removal", listen)
     check("the same content is silent", silent)
     check("500 keys", many)
@@ -157,10 +158,10 @@ def main(nodes):
         check("publish, get with a node killed", after)
         check("a listener hears with a node killed", listen_after)
     for one in used:
-        # A process of the client's that would outlive this one.
+        # Stop the client's helper process, which would outlive this one.
         if getattr(one, "process_mgr", None):
             one.process_mgr.shutdown()
-    # Its threads wait for polls that are still held.
+    # A normal exit would wait for the client's threads with pending long polls.
     os._exit(end())
 
 

@@ -1,10 +1,11 @@
-"""What a service does with services, through nacos-sdk-python 1.0.0 (HTTP 1.x).
+"""Naming cases for nacos-sdk-python 1.0.0 (1.x HTTP API).
 
-Arguments: the addresses of the nodes. Prints a line for each case; asks for a node to be killed by
-the line KILL and goes on when it reads a line.
+Arguments: the node addresses. Prints one line per case. Prints KILL to request that a node be
+killed, then waits for a line on standard input.
 
-It sends beats only when it is told how often, and asks for a list again and again instead of being
-told. A listener hears of one instance at a time, and not of those of the first answer.
+This client sends heartbeats only if given an interval, and polls instance lists instead of
+receiving pushes. A listener is notified of one instance at a time, and not of the instances in
+the first response.
 """
 
 import os
@@ -17,7 +18,7 @@ from nacos import NacosClient
 from nacos.listener import SubscribeListener
 
 IP = "10.0.0.1"
-# How soon an instance without a beat is missed.
+# Timeouts after which an instance without heartbeats expires.
 BEATS = {
     "preserved.heart.beat.interval": "1000",
     "preserved.heart.beat.timeout": "3000",
@@ -29,7 +30,7 @@ def check(name, body):
     try:
         body()
         told(name)
-    except Exception as error:  # any failure is a line  # noqa: BLE001
+    except Exception as error:  # report any failure as a result  # noqa: BLE001
         told(name, error)
 
 
@@ -70,20 +71,20 @@ def eventually(action):
     for left in range(20, -1, -1):
         try:
             return action()
-        except Exception:  # the node that it asked is gone
+        except Exception:  # the queried node is down
             if left == 0:
                 raise
         time.sleep(0.5)
 
 
 class Heard:
-    """Subscribes, and follows what it is told."""
+    """Subscribes to a service and tracks its notifications."""
 
     def __init__(self, client, service):
         self.events = queue.Queue()
         listener = SubscribeListener(fn=self.take, listener_name="heard")
         client.subscribe(listener, 0.5, service, group_name=GROUP)
-        # Its timer would end for good with the first list that a killed node does not finish.
+        # The client's polling timer would stop permanently if a killed node aborted a response.
         for timer in client.subscribe_timer_manager.all_timers().values():
             timer.set_ignore_ex(True)
 
@@ -97,7 +98,7 @@ class Heard:
             try:
                 found = self.events.get(timeout=SOON)
             except queue.Empty:
-                raise AssertionError(f"not heard: {expected}, but {others}") from None
+                raise AssertionError(f"no notification for {expected}; received {others}") from None
             if found == expected:
                 return
             others.append(found)
@@ -169,7 +170,7 @@ def main(nodes):
         becomes(client, "persistent", "")
 
     def gone():
-        # Without beats it is as if its client had ended.
+        # Registering without heartbeats simulates a client that has exited.
         register(client, "brief", 1, beats=None)
         becomes(other, "brief", "1=a")
         becomes(other, "brief", "")
@@ -197,7 +198,7 @@ def main(nodes):
             one.hears("ADDED 200=b")
 
     def nothing_missed():
-        # Longer than beats may be missing.
+        # Longer than the heartbeat timeout.
         time.sleep(6)
         for one in subscribers:
             while not one.events.empty():
@@ -206,7 +207,7 @@ def main(nodes):
     check("register, list, deregister", first)
     check("a subscriber hears of an instance added, changed, removed", hear)
     check("unsubscribe", unhear)
-    print("lacks batch registration: the client has none")
+    print("lacks batch registration: not supported by this client")
     check("weights", weights)
     check("disabled instances", disabled)
     check("groups and namespaces are apart", apart)

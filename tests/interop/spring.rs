@@ -9,9 +9,9 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::clients::{compile, java};
 use super::harness::{Client, Cluster, Key, wait_until};
 
-/// For the application to start: a Java on a busy machine.
+/// Timeout for the JVM application to start on a busy machine.
 const START: Duration = Duration::from_secs(90);
-/// For a change to reach the application.
+/// Timeout for a change to reach the application.
 const SOON: Duration = Duration::from_secs(30);
 
 fn key() -> Key {
@@ -36,7 +36,7 @@ async fn until_said(app: &Client, wanted: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long: an application"]
+#[ignore = "long: builds a Java application"]
 async fn a_spring_boot_application() {
     let class_path = match compile("spring", "spring", &[]).await {
         Ok(class_path) => class_path,
@@ -66,11 +66,11 @@ async fn a_spring_boot_application() {
                 return port.parse::<u16>().expect("a port");
             }
         }
-        panic!("the application ended");
+        panic!("the application exited");
     };
     let port = tokio::time::timeout(START, started).await;
     let port = port.unwrap_or_else(|_| panic!("the application did not start: {said:#?}"));
-    // What it says from here on is not looked at, and must not stop it.
+    // Drain the remaining output so that a full pipe does not block the application.
     let rest = async { while let Ok(Some(_)) = lines.next_line().await {} };
     let app = Client::new(([127, 0, 0, 1], port).into());
     let body = async {

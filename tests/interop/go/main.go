@@ -1,6 +1,6 @@
-// What a service does with configurations and services, through nacos-sdk-go/v2 (gRPC). Arguments:
-// which of the two ("config", "naming"), and the addresses of the nodes. Prints a line for each case; asks for a node to be killed by the line KILL and goes on
-// when it reads a line.
+// Config and naming cases for nacos-sdk-go/v2 (gRPC). Arguments: "config" or "naming", then the
+// node addresses. Prints one line per case. Prints KILL to request that a node be killed, then
+// waits for a line on standard input.
 package main
 
 import (
@@ -37,7 +37,7 @@ func check(name string, body func() error) {
 	fmt.Println("ok   " + name)
 }
 
-// What the environment says of who logs in.
+// Returns a credential from the environment, or the default.
 func given(name string) string {
 	if value := os.Getenv(name); value != "" {
 		return value
@@ -61,13 +61,13 @@ func parameters(servers []string, namespace string) vo.NacosClientParam {
 	here := fmt.Sprintf("client-%d", made)
 	config := constant.NewClientConfig(
 		constant.WithNamespaceId(namespace),
-		// Who has credentials logs in first.
+		// A client with credentials logs in before its first request.
 		constant.WithUsername(given("CLIENT_USER")),
 		constant.WithPassword(given("CLIENT_PASSWORD")),
 		constant.WithTimeoutMs(5000),
 		constant.WithNotLoadCacheAtStart(true),
 		constant.WithDisableUseSnapShot(true),
-		// Without it the last instance of a service is never missed.
+		// Otherwise the client ignores the removal of a service's last instance.
 		constant.WithUpdateCacheWhenEmpty(true),
 		constant.WithLogDir(here+"/log"),
 		constant.WithCacheDir(here+"/cache"),
@@ -103,7 +103,7 @@ func remove(used config_client.IConfigClient, dataID string) error {
 	return err
 }
 
-// Read again until it is so: another node may be a moment behind.
+// Retries a read until it returns the expected content, because another node may lag briefly.
 func becomes(used config_client.IConfigClient, dataID, wanted string) error {
 	var found string
 	for tries := 0; tries < 100; tries++ {
@@ -127,7 +127,7 @@ func eventually(action func() error) error {
 	return err
 }
 
-// The first mistake of several steps.
+// Runs the steps in order and returns the first error.
 func all(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -159,7 +159,7 @@ func configurations(nodes []string) {
 	reads := func(used config_client.IConfigClient, dataID, content string) func() error {
 		return func() error { return becomes(used, dataID, content) }
 	}
-	// Publishes and gets for so many seconds.
+	// With LASTS set, publish and read for that many seconds.
 	if lasts, err := strconv.Atoi(os.Getenv("LASTS")); err == nil {
 		last := time.Now().Add(time.Duration(lasts) * time.Second)
 		check("publish, get all the time", func() error {
@@ -187,7 +187,7 @@ func configurations(nodes []string) {
 						return nil
 					}
 				case <-time.After(soon):
-					return errors.New("not heard: " + wanted)
+					return errors.New("no notification for " + wanted)
 				}
 			}
 		}
@@ -230,10 +230,10 @@ func configurations(nodes []string) {
 			return client.PublishConfig(vo.ConfigParam{DataId: "cas", Group: group, Content: content, CasMd5: first})
 		}
 		if done, err := cas("2"); err != nil || !done {
-			return fmt.Errorf("the right md5 is refused: %v", err)
+			return fmt.Errorf("the correct MD5 was rejected: %v", err)
 		}
 		if done, _ := cas("3"); done {
-			return errors.New("a wrong md5 is taken")
+			return errors.New("a wrong MD5 was accepted")
 		}
 		return becomes(client, "cas", "2")
 	})
@@ -243,7 +243,7 @@ func configurations(nodes []string) {
 		if err != nil {
 			return err
 		}
-		// It does not tell of a removal; the next content must come.
+		// This client does not report removals, so check that the next content arrives.
 		return all(publishes(other, "heard", "created"), hears("created"),
 			publishes(other, "heard", "changed"), hears("changed"),
 			func() error { return remove(other, "heard") },
@@ -255,7 +255,7 @@ func configurations(nodes []string) {
 		}
 		select {
 		case found := <-heard:
-			return errors.New("heard: " + found)
+			return errors.New("unexpected notification: " + found)
 		case <-time.After(3 * time.Second):
 			return nil
 		}
@@ -276,8 +276,8 @@ func configurations(nodes []string) {
 				return err
 			}
 		}
-		// It forgets for five minutes to listen to a key that is added while it waits for the answer
-		// about others: then once more.
+		// If a key is added while a listen request is in flight, the client does not listen to it for
+		// five minutes. Retry in that case.
 		for round := range 3 {
 			for number := range 500 {
 				if _, heard := told.Load(number); heard {
@@ -303,7 +303,7 @@ func configurations(nodes []string) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%d were heard of", count.Load())
+		return fmt.Errorf("only %d listeners were notified", count.Load())
 	})
 	if len(nodes) > 1 {
 		fmt.Println("KILL")

@@ -48,7 +48,7 @@ func deregisters(client naming_client.INamingClient, service string, port uint64
 	}
 }
 
-// Ports and versions, in order: "1=a 2=b".
+// Formats instances as sorted port=version pairs, such as "1=a 2=b".
 func shown(instances []model.Instance) string {
 	var all []string
 	for _, one := range instances {
@@ -58,7 +58,7 @@ func shown(instances []model.Instance) string {
 	return strings.Join(all, " ")
 }
 
-// Subscribes at the first call; what it gives is kept up to date by pushes.
+// Returns the client's cached list. The first call subscribes, and pushes keep it up to date.
 func listed(client naming_client.INamingClient, service, group string) []model.Instance {
 	found, _ := client.SelectAllInstances(vo.SelectAllInstancesParam{ServiceName: service, GroupName: group})
 	return found
@@ -98,7 +98,7 @@ func (heard hearing) hears(wanted string) func() error {
 				}
 				others = append(others, found)
 			case <-time.After(soon):
-				return fmt.Errorf("not heard: %q, but %q", wanted, others)
+				return fmt.Errorf("no notification for %q; received %q", wanted, others)
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func naming(nodes []string) {
 		}
 		select {
 		case found := <-heard.lists:
-			return fmt.Errorf("heard: %q", found)
+			return fmt.Errorf("unexpected notification: %q", found)
 		case <-time.After(2 * time.Second):
 			return nil
 		}
@@ -173,7 +173,7 @@ func naming(nodes []string) {
 		chosen, err := other.SelectInstances(vo.SelectInstancesParam{ServiceName: "weights", GroupName: group,
 			HealthyOnly: true})
 		if len(chosen) > 0 {
-			err = fmt.Errorf("chosen without a weight: %v", chosen)
+			err = fmt.Errorf("selected an instance with weight 0: %v", chosen)
 		}
 		return err
 	})
@@ -246,7 +246,7 @@ func naming(nodes []string) {
 			for _, one := range subscribers {
 				for len(one.lists) > 0 {
 					if found := <-one.lists; !strings.HasPrefix(found, strings.Join(whole, " ")) {
-						return fmt.Errorf("heard: %q", found)
+						return fmt.Errorf("unexpected notification: %q", found)
 					}
 				}
 			}

@@ -7,7 +7,7 @@
     <maven.compiler.source>17</maven.compiler.source>
     <maven.compiler.target>17</maven.compiler.target>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- Chosen by the test. -->
+    <!-- Overridden by the test. -->
     <nacos.version>3.1.0</nacos.version>
     <excluded>none</excluded>
   </properties>
@@ -17,7 +17,7 @@
       <artifactId>nacos-client</artifactId>
       <version>${nacos.version}</version>
     </dependency>
-    <!-- Clients of 2.x do not bring it. -->
+    <!-- 2.x clients do not include this dependency. -->
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-nop</artifactId>

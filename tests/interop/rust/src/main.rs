@@ -1,6 +1,6 @@
-//! What a service does with configurations and services, through the crate nacos-sdk (gRPC).
-//! Arguments: which of the two (`config`, `naming`), and the addresses of the nodes. Prints a line for
-//! each case; asks for a node to be killed by the line KILL and goes on when it reads a line.
+//! Config and naming cases for the nacos-sdk crate (gRPC). Arguments: `config` or `naming`, then
+//! the node addresses. Prints one line per case. Prints KILL to request that a node be killed, then
+//! waits for a line on standard input.
 
 mod naming;
 
@@ -18,13 +18,14 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 const GROUP: &str = "interop";
-/// It says once a minute what it has, also to another node.
+/// Longer than the one-minute interval at which the client resends its MD5s, including after a
+/// failover.
 const SOON: Duration = Duration::from_secs(75);
 
 type Failed = Box<dyn Error>;
 type Done = Result<(), Failed>;
 
-/// Prints the line of a case.
+/// Prints the result of a case.
 fn told(name: &str, done: Done) {
     match done {
         Ok(()) => println!("ok   {name}"),
@@ -32,7 +33,7 @@ fn told(name: &str, done: Done) {
     }
 }
 
-/// What the environment says of who logs in.
+/// Returns a credential from the environment, or the default.
 fn given(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| "nacos".to_owned())
 }
@@ -45,7 +46,7 @@ fn props(servers: &str, namespace: &str) -> ClientProps {
         .config_load_cache_at_start(false)
         .naming_load_cache_at_start(false)
         .cache_dir("cache")
-        // Who has credentials logs in first.
+        // A client with credentials logs in before its first request.
         .auth_username(given("CLIENT_USER"))
         .auth_password(given("CLIENT_PASSWORD"))
 }
@@ -67,7 +68,8 @@ async fn remove(client: &ConfigService, key: &str) -> Done {
     if done { Ok(()) } else { Err(format!("removal of {key}: false").into()) }
 }
 
-/// Read again until it is so: another node may be a moment behind. Empty: nothing is there.
+/// Retries a read until it returns `wanted`, because another node may lag briefly. An empty string
+/// means absent.
 async fn becomes(client: &ConfigService, key: &str, wanted: &str) -> Done {
     let mut found = String::new();
     for _ in 0..100 {
@@ -88,7 +90,7 @@ async fn eventually(client: &ConfigService, key: &str, content: &str) -> Done {
         }
         sleep(Duration::from_millis(500)).await;
     }
-    Err("never answered".into())
+    Err("all attempts failed".into())
 }
 
 struct Heard(mpsc::UnboundedSender<String>);
@@ -124,7 +126,7 @@ impl World {
                 return Ok(());
             }
         }
-        Err(format!("not heard: {wanted}").into())
+        Err(format!("no notification for {wanted}").into())
     }
 
     async fn publish_get(&self) -> Done {
@@ -165,25 +167,27 @@ impl World {
             self.client.publish_config_cas(key, group, content.to_owned(), None, FIRST.to_owned())
         };
         if !cas("2").await? {
-            return Err("the right md5 is refused".into());
+            return Err("the correct MD5 was rejected".into());
         }
         if cas("3").await.unwrap_or_default() {
-            return Err("a wrong md5 is taken".into());
+            return Err("a wrong MD5 was accepted".into());
         }
         becomes(&self.client, "cas", "2").await
     }
 
     async fn listen(&mut self, listener: Arc<Heard>) -> Done {
         self.client.add_listener("heard".into(), GROUP.into(), listener).await?;
-        // It asks the server before it remembers the key: a push in between is lost.
+        // The client sends the listen request before it stores the key, so a push in between is
+        // lost.
         sleep(Duration::from_secs(1)).await;
-        // The first content that it gets is not told to listeners, nor is a removal.
+        // The client does not notify listeners of the first content or of a removal.
         publish(&self.other, "heard", "created").await?;
         becomes(&self.client, "heard", "created").await?;
         sleep(Duration::from_secs(1)).await;
         publish(&self.other, "heard", "changed").await?;
         self.hears("changed").await?;
-        // What it says it has is a minute old: a content that it had before is told all the same.
+        // The client's reported MD5 can be a minute old. A return to earlier content must still be
+        // pushed.
         publish(&self.other, "heard", "created").await?;
         self.hears("created").await?;
         remove(&self.other, "heard").await?;
@@ -194,7 +198,7 @@ impl World {
     async fn silent(&mut self) -> Done {
         publish(&self.other, "heard", "again").await?;
         match timeout(Duration::from_secs(3), self.heard.recv()).await {
-            Ok(found) => Err(format!("heard: {found:?}").into()),
+            Ok(found) => Err(format!("unexpected notification: {found:?}").into()),
             Err(_) => Ok(()),
         }
     }
@@ -203,7 +207,7 @@ impl World {
         let names = (0..500).map(|number| format!("many-{number}"));
         let left = Arc::new(Mutex::new(names.clone().collect::<HashSet<_>>()));
         for name in names.clone() {
-            // Of one that is not there the first content would not be told.
+            // Create the config first, because the client does not report the first content.
             publish(&self.other, &name, "before").await?;
         }
         for name in names.clone() {
@@ -220,7 +224,7 @@ impl World {
             }
             sleep(Duration::from_millis(100)).await;
         }
-        Err(format!("{} were not heard of", left.lock().unwrap().len()).into())
+        Err(format!("{} listeners were not notified", left.lock().unwrap().len()).into())
     }
 
     async fn after(&self) -> Done {
@@ -247,7 +251,7 @@ async fn main() -> Result<(), Failed> {
     std::process::exit(i32::from(failed > 0));
 }
 
-/// Does all cases of configurations; how many failed.
+/// Runs all config cases and returns the number of failures.
 async fn configurations(nodes: Vec<String>) -> Result<usize, Failed> {
     let servers = nodes.join(",");
     let (client, other) =

@@ -1,4 +1,4 @@
-//! The cases of services.
+//! Naming cases for the nacos-sdk crate.
 
 use std::collections::HashMap;
 use std::io::BufRead;
@@ -26,7 +26,7 @@ fn instance(port: i32, version: &str) -> ServiceInstance {
     ServiceInstance { ip: "10.0.0.1".to_owned(), port, metadata, ..ServiceInstance::default() }
 }
 
-/// Ports and versions, in order: "1=a 2=b".
+/// Formats instances as sorted port=version pairs, such as "1=a 2=b".
 fn shown(instances: &[ServiceInstance]) -> String {
     let mut all: Vec<_> =
         instances.iter().map(|one| format!("{}={}", one.port, one.metadata["version"])).collect();
@@ -42,7 +42,7 @@ async fn deregister(client: &NamingService, service: &str, instance: ServiceInst
     Ok(client.deregister_instance(service.into(), Some(GROUP.into()), instance).await?)
 }
 
-/// Asked of the server, not of what the client keeps.
+/// Queries the server, bypassing the client's cache.
 async fn listed(
     client: &NamingService,
     service: &str,
@@ -51,7 +51,7 @@ async fn listed(
     Ok(client.get_all_instances(service.into(), Some(group.into()), Vec::new(), false).await?)
 }
 
-/// Asked again until it is so.
+/// Retries until the service has the expected instances.
 async fn lists(client: &NamingService, service: &str, wanted: &str) -> Done {
     let started = Instant::now();
     loop {
@@ -106,7 +106,7 @@ impl Heard {
             }
             others.push(found);
         }
-        Err(format!("not heard: {wanted}, but {others:?}").into())
+        Err(format!("no notification for {wanted}; received {others:?}").into())
     }
 }
 
@@ -115,7 +115,7 @@ struct World {
     servers: String,
     client: NamingService,
     other: NamingService,
-    /// Subscribers of one service, each with an instance.
+    /// Subscribers of one service. Each also registers an instance.
     many: Vec<(NamingService, Heard)>,
 }
 
@@ -155,7 +155,7 @@ impl World {
         register(&self.other, "unheard", instance(1, "b")).await?;
         lists(&self.client, "unheard", "1=b").await?;
         match timeout(Duration::from_secs(2), heard.lists.lock().await.recv()).await {
-            Ok(found) => Err(format!("heard: {found:?}").into()),
+            Ok(found) => Err(format!("unexpected notification: {found:?}").into()),
             Err(_) => Ok(()),
         }
     }
@@ -198,7 +198,7 @@ impl World {
         register(&inside, "apart", instance(1, "a")).await?;
         let another = Some("another".to_owned());
         self.client.register_instance("apart".into(), another, instance(3, "a")).await?;
-        // Other nodes hear of a node's changes in their order.
+        // A node's changes replicate in order, so seeing this one implies the previous one.
         register(&self.client, "apart", instance(2, "a")).await?;
         lists(&inside, "apart", "1=a").await?;
         lists(&self.other, "apart", "2=a").await?;
@@ -219,7 +219,7 @@ impl World {
     }
 
     async fn gone(&self) -> Done {
-        // One that is dropped keeps its connection: only a process ends.
+        // A dropped client keeps its connection open, so use a child process and kill it.
         let mut brief = std::process::Command::new(std::env::current_exe()?);
         let mut brief = brief.args(["brief", &self.servers]).spawn()?;
         let listed = lists(&self.other, "brief", "1=a").await;
@@ -236,7 +236,7 @@ impl World {
         Ok(())
     }
 
-    /// The list of the service that all of them have an instance of.
+    /// Returns the expected list with the instances of all subscribers.
     fn whole(&self) -> String {
         let all: Vec<_> = (100..).take(self.many.len()).map(|port| format!("{port}=a")).collect();
         all.join(" ")
@@ -268,7 +268,7 @@ impl World {
         for (_, heard) in &self.many {
             while let Ok(found) = heard.lists.lock().await.try_recv() {
                 if !found.starts_with(&self.whole()) {
-                    return Err(format!("heard: {found}").into());
+                    return Err(format!("unexpected notification: {found}").into());
                 }
             }
         }
@@ -276,14 +276,14 @@ impl World {
     }
 }
 
-/// Registers an instance and stays, until the process is killed.
+/// Registers an instance and waits until the process is killed.
 pub(super) async fn stay(servers: &str) -> Done {
     let client = connect(servers, "").await?;
     register(&client, "brief", instance(1, "a")).await?;
     std::future::pending().await
 }
 
-/// Does all cases; how many failed.
+/// Runs all naming cases and returns the number of failures.
 pub(super) async fn run(nodes: Vec<String>) -> Result<usize, super::Failed> {
     let servers = nodes.join(",");
     let last = nodes.last().ok_or("no nodes")?;

@@ -1,6 +1,5 @@
-// What a service does with configurations, through the client of Nacos for Java. Arguments: the
-// addresses of the nodes. Prints a line for each case; asks for a node to be killed by the line
-// KILL and goes on when it reads a line.
+// Config cases for the Nacos Java client. Arguments: the node addresses. Prints one line per case.
+// Prints KILL to request that a node be killed, then waits for a line on standard input.
 
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.config.ConfigService;
@@ -20,13 +19,13 @@ public class ConfigClient {
     void run() throws Exception;
   }
 
-  /** Longer than a long poll of the clients before 2.0. */
+  /** Longer than the long-poll timeout of 1.x clients. */
   static final int SOON = 45;
   static final String GROUP = "interop";
 
   static int failed;
 
-  /** The client cannot do it, and why. */
+  /** Thrown when a case is unsupported, with the reason. */
   static class Lacks extends RuntimeException {
     Lacks(String why) {
       super(why);
@@ -56,7 +55,7 @@ public class ConfigClient {
     return text.length() < 80 ? text : text.substring(0, 80) + "…";
   }
 
-  /** Where the nodes are, and who logs in first where that counts. */
+  /** Returns the client properties: server addresses and credentials. */
   static Properties properties(String servers) {
     Properties properties = new Properties();
     properties.put("serverAddr", servers);
@@ -87,17 +86,17 @@ public class ConfigClient {
     }
 
     void hears(String expected) throws Exception {
-      // A client may tell of states in between.
+      // A client may report intermediate states.
       for (int left = 10; left > 0; left--) {
         String content = contents.poll(SOON, TimeUnit.SECONDS);
         if (content == null) {
-          throw new AssertionError("not heard: " + shown(expected));
+          throw new AssertionError("no notification for " + shown(expected));
         }
         if (content.equals(expected)) {
           return;
         }
       }
-      throw new AssertionError("other things heard than " + shown(expected));
+      throw new AssertionError("too many notifications other than " + shown(expected));
     }
   }
 
@@ -110,7 +109,7 @@ public class ConfigClient {
     return hex.toString();
   }
 
-  /** Read again until it is so: another node may be a moment behind. */
+  /** Retries a read until it returns the expected content, because another node may lag briefly. */
   static void becomes(ConfigService client, String key, String expected) throws Exception {
     String found = null;
     for (int left = 100; left > 0; left--) {
@@ -123,7 +122,7 @@ public class ConfigClient {
     same(expected, found);
   }
 
-  /** Publishes and gets for so many seconds. */
+  /** Publishes and reads continuously for the given number of seconds. */
   static void allTheTime(ConfigService client, long seconds) throws Exception {
     long last = System.nanoTime() + TimeUnit.SECONDS.toNanos(seconds);
     for (int turn = 0; System.nanoTime() < last; turn++) {
@@ -178,7 +177,7 @@ public class ConfigClient {
         cas = ConfigService.class.getMethod(
             "publishConfigCas", String.class, String.class, String.class, String.class);
       } catch (NoSuchMethodException error) {
-        throw new Lacks("the client has none");
+        throw new Lacks("not supported by this client");
       }
       same(true, client.publishConfig("cas", GROUP, "1"));
       same(true, cas.invoke(client, "cas", GROUP, "2", md5("1")));
@@ -199,7 +198,7 @@ public class ConfigClient {
       same(true, other.publishConfig("heard", GROUP, "changed"));
       heard.hears("changed");
       same(true, other.removeConfig("heard", GROUP));
-      // Clients differ in how they tell of a removal, or do not tell; the next content must come.
+      // Clients report removals differently or not at all, so check that the next content arrives.
       same(true, other.publishConfig("heard", GROUP, "again"));
       heard.hears("again");
     });
@@ -229,7 +228,7 @@ public class ConfigClient {
         same(true, other.publishConfig("many-" + number, GROUP, "told"));
       }
       if (!all.await(2 * SOON, TimeUnit.SECONDS)) {
-        throw new AssertionError(all.getCount() + " were not heard of");
+        throw new AssertionError(all.getCount() + " listeners were not notified");
       }
     });
     if (nodes.length > 1) {

@@ -1,6 +1,5 @@
-// What a service does with services, through the client of Nacos for Java. Arguments: the addresses
-// of the nodes. Prints a line for each case; asks for a node to be killed by the line KILL and goes
-// on when it reads a line.
+// Naming cases for the Nacos Java client. Arguments: the node addresses. Prints one line per case.
+// Prints KILL to request that a node be killed, then waits for a line on standard input.
 
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.naming.NamingService;
@@ -32,7 +31,7 @@ public class NamingClient {
     return NacosFactory.createNamingService(properties);
   }
 
-  /** An instance that, where clients send beats, is soon missed. */
+  /** Returns an instance that expires quickly if the client stops sending heartbeats. */
   static Instance instance(int port, String version) {
     Instance instance = new Instance();
     instance.setIp(IP);
@@ -44,7 +43,7 @@ public class NamingClient {
     return instance;
   }
 
-  /** Ports and versions, in order: "1=a 2=b". */
+  /** Formats instances as sorted port=version pairs, such as "1=a 2=b". */
   static String shown(List<Instance> instances) {
     TreeSet<String> shown = new TreeSet<>();
     for (Instance instance : instances) {
@@ -53,12 +52,12 @@ public class NamingClient {
     return String.join(" ", shown);
   }
 
-  /** Asked of the server, not of what the client keeps. */
+  /** Queries the server, bypassing the client's cache. */
   static String listed(NamingService client, String service) throws Exception {
     return shown(client.getAllInstances(service, GROUP, new ArrayList<>(), false));
   }
 
-  /** Asked again until it is so. */
+  /** Retries until the call returns the expected value. */
   static void becomes(Object expected, Callable<?> asked) throws Exception {
     Object found = null;
     for (long end = System.nanoTime() + SOON * 1_000_000_000L; System.nanoTime() < end; ) {
@@ -86,7 +85,7 @@ public class NamingClient {
           return;
         }
       }
-      throw new AssertionError("not heard: " + expected + ", but " + others);
+      throw new AssertionError("no notification for " + expected + "; received " + others);
     }
   }
 
@@ -108,7 +107,7 @@ public class NamingClient {
     }
   }
 
-  /** What it costs to ask while a node goes: an error now and then, but never a wrong list. */
+  /** Queries continuously while a node is killed. Errors are allowed, but wrong lists are not. */
   static class Watch extends Thread {
     final NamingService client;
     final Set<String> lists = new ConcurrentSkipListSet<>();
@@ -125,7 +124,7 @@ public class NamingClient {
           lists.add(listed(client, "lasting"));
           Thread.sleep(20);
         } catch (Exception error) {
-          // The node that it asked is gone.
+          // The queried node is down.
         }
       }
     }
@@ -158,7 +157,7 @@ public class NamingClient {
       heard.hears("1=a 2=a");
       other.registerInstance("heard", GROUP, instance(1, "b"));
       heard.hears("1=b 2=a");
-      // What the client keeps by itself is up to date, too.
+      // The client's cache must be up to date too.
       ConfigClient.same("1=b 2=a", shown(client.getAllInstances("heard", GROUP)));
       other.deregisterInstance("heard", GROUP, instance(1, "b"));
       heard.hears("2=a");
@@ -178,7 +177,7 @@ public class NamingClient {
         register = NamingService.class.getMethod("batchRegisterInstance", parameters);
         deregister = NamingService.class.getMethod("batchDeregisterInstance", parameters);
       } catch (NoSuchMethodException error) {
-        throw new ConfigClient.Lacks("the client has none");
+        throw new ConfigClient.Lacks("not supported by this client");
       }
       register.invoke(client, "batch", GROUP, List.of(instance(1, "a"), instance(2, "a"), instance(3, "a")));
       becomes("1=a 2=a 3=a", () -> listed(other, "batch"));
@@ -234,7 +233,7 @@ public class NamingClient {
       brief.shutDown();
       becomes("", () -> listed(other, "brief"));
     });
-    // Each with an instance, too.
+    // Each subscriber also registers an instance.
     List<NamingService> many = new ArrayList<>();
     List<Heard> all = new ArrayList<>();
     TreeSet<String> whole = new TreeSet<>();
@@ -280,12 +279,12 @@ public class NamingClient {
     System.exit(ConfigClient.failed == 0 ? 0 : 1);
   }
 
-  /** What only clients of 3.x have: compiled with them. */
+  /** Runs the cases for 3.x clients. They are compiled only with those versions. */
   static void newer(String servers) throws Exception {
     try {
       Class.forName("NewerClient").getMethod("run", String.class).invoke(null, servers);
     } catch (ClassNotFoundException error) {
-      // The client is older.
+      // This client is older than 3.x.
     }
   }
 }

@@ -1,4 +1,4 @@
-// What only clients of 3.x have: watching services and configurations by a pattern, and locks.
+// Cases for 3.x clients only: fuzzy watch of services and configs, and locks.
 
 import com.alibaba.nacos.api.NacosFactory;
 import com.alibaba.nacos.api.ai.AiFactory;
@@ -31,7 +31,7 @@ public class NewerClient {
           return;
         }
       }
-      throw new AssertionError("not heard: " + expected + ", but " + others);
+      throw new AssertionError("no notification for " + expected + "; received " + others);
     }
   }
 
@@ -110,16 +110,16 @@ public class NewerClient {
     ConfigClient.same(false, two.lock(lock(30_000L)));
     ConfigClient.same(true, one.unLock(lock(30_000L)));
     ConfigClient.same(true, two.lock(lock(1_000L)));
-    // It ends by itself.
+    // The lock expires on its own.
     NamingClient.becomes(true, () -> one.lock(lock(30_000L)));
   }
 
-  /** Since 3.3: found by its name, for older clients do not have it. */
+  /** Uses reflection, because this API exists only since 3.3. */
   static Lock owned(LockService service) throws Exception {
     try {
       return (Lock) service.getClass().getMethod("getReentrantLock", String.class).invoke(service, "owned");
     } catch (NoSuchMethodException none) {
-      throw new ConfigClient.Lacks("the client has none");
+      throw new ConfigClient.Lacks("not supported by this client");
     }
   }
 
@@ -141,7 +141,7 @@ public class NewerClient {
     one.unlock();
     ConfigClient.same(null, taken.poll(3, TimeUnit.SECONDS));
     one.unlock();
-    // It hears of it: by itself it would ask again when its minute is over.
+    // The waiter must be notified. Without a push, it would retry only after a minute.
     ConfigClient.same(true, taken.poll(15, TimeUnit.SECONDS));
   }
 

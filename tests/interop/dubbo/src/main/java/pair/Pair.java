@@ -12,12 +12,12 @@ import org.apache.dubbo.config.ServiceConfig;
 import org.apache.dubbo.config.bootstrap.DubboBootstrap;
 
 /**
- * Providers, and a consumer that finds them by the cluster, which is registry, configuration centre
- * and metadata centre. Arguments: the addresses of the nodes. Prints a line for each case, and KILL
- * when it wants a node killed.
+ * Dubbo providers and a consumer that use the cluster as registry, configuration center and
+ * metadata center. Arguments: the node addresses. Prints one line per case. Prints KILL to
+ * request that a node be killed, then waits for a line on standard input.
  */
 public class Pair {
-    /** What the providers do. */
+    /** The service that the providers implement. */
     public interface Greeter {
         String name();
     }
@@ -34,7 +34,7 @@ public class Pair {
         ServiceConfig<Greeter> service = new ServiceConfig<>();
         service.setInterface(Greeter.class);
         service.setRef(() -> name);
-        // All providers of one process would choose the same.
+        // By default, all providers in one process would choose the same port.
         int port;
         try (ServerSocket free = new ServerSocket(0)) {
             port = free.getLocalPort();
@@ -44,7 +44,7 @@ public class Pair {
         return start("provider").protocol(protocol).service(service).start();
     }
 
-    /** Until a row of calls is answered by these, and by all of them. */
+    /** Waits until a series of calls is served by exactly these providers. */
     static void answers(Greeter greeter, String... names) throws Exception {
         Set<String> found = null;
         for (int left = 300; left > 0; left--) {
@@ -61,7 +61,7 @@ public class Pair {
             }
             Thread.sleep(100);
         }
-        throw new AssertionError("answered by " + found);
+        throw new AssertionError("served by " + found);
     }
 
     public static void main(String[] nodes) {

@@ -9,7 +9,7 @@ import org.springframework.cloud.context.config.annotation.RefreshScope;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 
-/** Tells over HTTP what it has been configured with. */
+/** Reports its current configuration over HTTP. */
 @SpringBootApplication
 @EnableConfigurationProperties(App.Limits.class)
 public class App {
@@ -17,7 +17,7 @@ public class App {
         SpringApplication.run(App.class, args);
     }
 
-    /** Bound anew after each change. */
+    /** Rebound after each config change. */
     @ConfigurationProperties("limits")
     public static class Limits {
         private int most;
@@ -31,7 +31,7 @@ public class App {
         }
     }
 
-    /** Made anew after each change. */
+    /** Recreated after each config change. */
     @RestController
     @RefreshScope
     static class Said {

@@ -17,11 +17,12 @@ import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestTemplate;
 
 /**
- * Providers, and a consumer that finds them by the cluster and takes turns among them. Arguments: the
- * addresses of the nodes. Prints a line for each case, and KILL when it wants a node killed.
+ * Spring Cloud providers and a consumer that discovers them through the cluster and calls them
+ * round-robin. Arguments: the node addresses. Prints one line per case. Prints KILL to request
+ * that a node be killed, then waits for a line on standard input.
  */
 public class Pair {
-    /** Says its name. */
+    /** A provider that responds with its name. */
     @SpringBootConfiguration
     @EnableAutoConfiguration
     @RestController
@@ -58,7 +59,7 @@ public class Pair {
             "--spring.cloud.nacos.config.import-check.enabled=false",
             "--spring.cloud.nacos.discovery.ip=127.0.0.1",
             "--spring.cloud.nacos.discovery.server-addr=" + servers,
-            // What is measured is the cluster's part of it.
+            // Disable the load balancer cache, so that only the cluster's delay is measured.
             "--spring.cloud.loadbalancer.cache.enabled=false",
         };
         return SpringApplication.run(application,
@@ -73,7 +74,7 @@ public class Pair {
         return client.getForObject("http://provider/name", String.class);
     }
 
-    /** Until a row of calls is answered by these, and by all of them. */
+    /** Waits until a series of calls is served by exactly these providers. */
     static void answers(String... names) throws Exception {
         Set<String> found = null;
         for (int left = 300; left > 0; left--) {
@@ -90,7 +91,7 @@ public class Pair {
             }
             Thread.sleep(100);
         }
-        throw new AssertionError("answered by " + found);
+        throw new AssertionError("served by " + found);
     }
 
     public static void main(String[] nodes) {

@@ -1,9 +1,10 @@
-"""Three pods of a StatefulSet as far as deploy/kubernetes/restart.sh asks for them.
+"""A fake kubectl for deploy/kubernetes/restart.sh that simulates a StatefulSet of three pods.
 
-    kubectl.py STATE COMMAND...       STATE: a file that keeps them between two calls
+Usage: kubectl.py STATE COMMAND...
 
-A pod that was taken away is back, new, at the third question about it. An eviction is refused while
-another pod is missing, as the PodDisruptionBudget has it. Each eviction is a line of STATE.log.
+The file STATE stores the pods between calls. An evicted pod returns with the new revision on
+the third call. As with the PodDisruptionBudget, an eviction is rejected while another pod is
+missing. Each eviction is appended to STATE.log.
 """
 
 import json
@@ -16,7 +17,7 @@ command = [word for word in command if not word.startswith("--")]
 
 
 def end(said="", code=0):
-    """Keeps what changed, and ends."""
+    """Saves the state, prints the output and exits."""
     with open(path, "w", encoding="utf-8") as kept:
         json.dump(pods, kept)
     print(said, end="")

@@ -1,6 +1,8 @@
-"""Clients of the service, and what they were promised. A write is repeated only as docs/guarantees.md
-allows: at once when nothing was sent or nothing was written, after a read when its outcome is
-unknown."""
+"""Client load that records acknowledged writes.
+
+Writes are retried only as docs/guarantees.md allows: immediately if nothing was sent or
+written, and after a read if the outcome is unknown.
+"""
 
 import hashlib
 import http.client
@@ -11,20 +13,20 @@ import time
 import urllib.parse
 
 DEADLINE_SECONDS = 5.0
-# The address of a pod that is gone is listed a little longer, and nobody answers there.
+# Connect timeout. A deleted pod's address stays in the endpoint list briefly and is unresponsive.
 CONNECT_SECONDS = 1.0
-# So long a listener waits for a poll, which a node holds for 10 s and a machine that is lost never answers.
+# Long-poll timeout. A node holds a poll for 10 s, and a lost machine never responds.
 POLL_SECONDS = 15.0
 HEAR_SECONDS = POLL_SECONDS + DEADLINE_SECONDS
 CONFIGS = "/nacos/v1/cs/configs"
 
 
-# What proves who asks, once there is somebody.
+# Authentication headers, set once a user exists.
 IDENTITY = {}
 
 
 def ask(address, method, path, pairs, timeout, headers=None):
-    """(status, body) of one request on a connection of its own."""
+    """Sends one request on a new connection and returns (status, body)."""
     connection = http.client.HTTPConnection(address, 8848, timeout=min(timeout, CONNECT_SECONDS))
     try:
         connection.connect()
@@ -42,12 +44,12 @@ def ask(address, method, path, pairs, timeout, headers=None):
 
 
 def key(data_id):
-    """The pairs that name a config."""
+    """Returns the request parameters that identify a config."""
     return {"dataId": data_id, "group": "DEFAULT_GROUP"}
 
 
 class Load:
-    """Writers, one key each, and one listener of a key that changes every second."""
+    """Writers with one key each, and one listener on a key that changes every second."""
 
     def __init__(self, network, writers=6, pause=0.02):
         self.network = network
@@ -64,16 +66,16 @@ class Load:
             threading.Thread(target=self._write, args=(f"writer-{n}", pause)) for n in range(writers)
         ]
         self._writers.append(threading.Thread(target=self._write, args=("slow", 1.0)))
-        # Nobody waits for the end of its last poll.
+        # A daemon thread, so that shutdown does not wait for its last long poll.
         self._listener = threading.Thread(target=self._listen, daemon=True)
 
     def start(self):
-        """Begins; `stop` ends it."""
+        """Starts the writer and listener threads."""
         for thread in [*self._writers, self._listener]:
             thread.start()
 
     def stop(self):
-        """Waits for each writer's last answer and for the listener to hear of the last change."""
+        """Waits for the writers to finish and for the listener to receive the last change."""
         time.sleep(2 * DEADLINE_SECONDS if self.failures else 1)
         self._stop.set()
         for thread in self._writers:
@@ -92,7 +94,7 @@ class Load:
             self.repeats[why] = self.repeats.get(why, 0) + 1
 
     def _write(self, data_id, pause):
-        """Publishes 1, 2, 3 ..., each within the deadline."""
+        """Publishes 1, 2, 3 and so on, each within the deadline."""
         number = 0
         while not self._stop.wait(pause):
             number += 1
@@ -108,7 +110,7 @@ class Load:
                     self.failures.append(f"{content} after {took:.2f}s: {last}")
 
     def _publish(self, data_id, content, deadline):
-        """None once it is there; the last reason when the deadline has passed."""
+        """Returns None on success, or the last error once the deadline has passed."""
         address, why = None, "no endpoint"
         while (left := deadline - time.monotonic()) > 0:
             address = self._some_endpoint(but=address)
@@ -125,7 +127,7 @@ class Load:
 
     @staticmethod
     def _try(address, data_id, content, left):
-        """("done" | "unwritten" | "unknown", what happened)"""
+        """Publishes once. Returns "done", "unwritten" or "unknown", and the error text."""
         pairs = key(data_id) | {"content": content}
         connection = http.client.HTTPConnection(address, 8848, timeout=min(left, CONNECT_SECONDS))
         try:
@@ -133,14 +135,14 @@ class Load:
         except OSError as error:
             return "unwritten", f"connect: {error}"
         try:
-            # A node whose machine is gone answers never: there must be time to ask another.
+            # A lost machine never responds, so leave time to try another node.
             connection.sock.settimeout(min(left, 2.5))
             form = {"Content-Type": "application/x-www-form-urlencoded"}
             connection.request("POST", CONFIGS, urllib.parse.urlencode(pairs), form | IDENTITY)
             answer = connection.getresponse()
             status, body = answer.status, answer.read().decode()
         except (OSError, http.client.HTTPException) as error:
-            return "unknown", f"broken off: {type(error).__name__}"
+            return "unknown", f"aborted: {type(error).__name__}"
         finally:
             connection.close()
         if (status, body) == (200, "true"):
@@ -149,7 +151,7 @@ class Load:
         return ("unwritten" if "no leader" in body else "unknown"), said
 
     def _reads(self, data_id, content, deadline):
-        """Whether a linearizable read shows the content."""
+        """Returns whether a linearizable read returns the content."""
         while (left := deadline - time.monotonic()) > 0:
             address = self._some_endpoint()
             if address is None:
@@ -165,7 +167,7 @@ class Load:
         return False
 
     def _listen(self):
-        """Polls one key, reads it when it changed, until it is told to stop."""
+        """Long-polls one key and reads it after each change, until stopped."""
         content = ""
         while not self._stop_listening.is_set():
             address = self._some_endpoint()
@@ -189,11 +191,11 @@ class Load:
                 time.sleep(0.05)
 
     def report(self):
-        """One line of numbers."""
+        """Returns a one-line summary of the load."""
         times = sorted(self.latencies)
         at = lambda share: times[min(len(times) - 1, int(share * len(times)))] if times else 0.0
         return (
             f"{len(times)} writes, p50 {at(0.5) * 1000:.1f} ms, p99 {at(0.99) * 1000:.0f} ms, "
-            f"max {at(1.0) * 1000:.0f} ms; {len(self.heard)} changes heard; "
-            f"repeated: {json.dumps(self.repeats, sort_keys=True)}"
+            f"max {at(1.0) * 1000:.0f} ms; {len(self.heard)} changes received; "
+            f"retries: {json.dumps(self.repeats, sort_keys=True)}"
         )

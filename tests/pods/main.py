@@ -1,4 +1,4 @@
-"""The steps, run in namespaces of their own (see tests/pods/run)."""
+"""The steps of the pod lifecycle test. tests/pods/run starts this in new namespaces."""
 
 import contextlib
 import http.client
@@ -15,22 +15,22 @@ from pod import BRIDGE, Network, Pod
 
 FOUNDERS = 3
 STATE = "/nacos/v1/ns/raft/state"
-# After so long without a word from the old id an empty node takes its place.
+# An empty node replaces the old node ID after that ID has been unreachable for this long.
 REPLACE_SECONDS = 30
 
 
 class Failed(Exception):
-    """What was not so, in one line."""
+    """A failed expectation, with a one-line message."""
 
 
 def expect(holds, otherwise):
-    """Fails with the text unless it holds."""
+    """Raises Failed with the message unless the condition holds."""
     if not holds:
         raise Failed(otherwise)
 
 
 def within(seconds, what, condition):
-    """Waits until the condition gives something true, and returns it and how long it took."""
+    """Waits until the condition returns a truthy value. Returns it and the elapsed seconds."""
     started = time.monotonic()
     last = None
     while time.monotonic() - started < seconds:
@@ -41,16 +41,16 @@ def within(seconds, what, condition):
         except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
             last = repr(error)
         time.sleep(0.1)
-    raise Failed(f"not within {seconds} s: {what} (last: {last})")
+    raise Failed(f"timed out after {seconds} s waiting for {what} (last: {last})")
 
 
 def say(text):
-    """A line of the run."""
+    """Prints a progress line."""
     print(f"pods: {text}", flush=True)
 
 
 class Set:
-    """The StatefulSet, and its controller's part that matters here."""
+    """The StatefulSet and the relevant parts of its controller."""
 
     def __init__(self, manifest, network, scratch):
         self.manifest, self.network = manifest, network
@@ -58,51 +58,54 @@ class Set:
         self.replicas = self.pods[:FOUNDERS]
 
     def wait_ready(self, pods, seconds):
-        """Until all of them are ready; how long the last one took."""
+        """Waits until all the pods are ready and returns the elapsed seconds."""
         def all_ready():
             for pod in pods:
-                expect(pod.process.poll() is None, f"{pod.name} ended: {tail(pod.log_path)}")
+                expect(pod.process.poll() is None, f"{pod.name} exited: {tail(pod.log_path)}")
             return all(pod.is_ready.is_set() for pod in pods)
         return within(seconds, f"{', '.join(pod.name for pod in pods)} ready", all_ready)[1]
 
     def stop(self, pod, hands_over=True):
-        """Stops one pod and checks that it went well; the seconds it took."""
+        """Stops a pod and checks for a clean exit. Returns the seconds of preStop and SIGTERM."""
         pre_stop, term, code, said = pod.stop()
         expect(not said or not hands_over, f"{pod.name}: preStop: {said}")
         expect(code == 0, f"{pod.name} exited with {code} after {term:.1f} s")
-        expect(term < 10.5, f"{pod.name} took {term:.1f} s to end")
+        expect(term < 10.5, f"{pod.name} took {term:.1f} s to exit")
         return pre_stop, term
 
     def stop_removed(self, pod):
-        """Stops a pod whose node is no member any more. Once the node has heard of it, it ends by
-        itself and says why, before, while or after preStop asks it."""
+        """Stops a pod whose node was removed from the cluster.
+
+        The node exits on its own once it learns of the removal, which may be before, during or
+        after preStop.
+        """
         _, term, code, _ = pod.stop()
         ended = code == 1 and "was removed from this cluster" in tail(pod.log_path)
         expect(code == 0 or ended, f"{pod.name} exited with {code} after {term:.1f} s")
 
     def state(self, pod):
-        """The pod's view of the agreement."""
+        """Returns the Raft state that the pod reports."""
         status, body = ask(pod.address, "GET", STATE, {}, 3)
-        expect(status == 200, f"{pod.name}: state answered {status}")
+        expect(status == 200, f"{pod.name}: the Raft state request returned {status}")
         return json.loads(body)
 
     def leader(self):
-        """The pod that leads, when one does and all that run agree on it."""
+        """Returns the first running pod that reports itself as leader, or None."""
         for pod in self.replicas:
             if pod.address and self.state(pod)["role"] == "LEADER":
                 return pod
         return None
 
     def members(self, pod):
-        """Members by id, as this pod knows them: a lost one and its successor share an address."""
+        """Returns the pod's member list by ID. A lost node and its replacement share an address."""
         code, out, err = pod.exec("/quorate", "cluster", "--json", "status")
         if code != 0:
-            # It may be starting: whoever waits asks again.
+            # The node may be starting. `within` retries on this error.
             raise ConnectionError(f"status: {err or out}")
         return {it["id"]: it for it in json.loads(out)["members"]}
 
     def voters_are(self, pods):
-        """Whether each of these pods knows exactly these voters, and no learner."""
+        """Returns whether each pod lists exactly these pods as voters, and no learners."""
         wanted = sorted(self.manifest.address(pod.name) for pod in pods)
         for pod in pods:
             members = self.members(pod)
@@ -112,24 +115,24 @@ class Set:
         return True
 
     def agreed(self):
-        """Whether all have the same state at the same revision."""
+        """Returns whether all pods have the same state at the same revision."""
         states = [self.state(pod) for pod in self.replicas]
         return len({(it["revision"], it["stateHash"], it["clusterId"]) for it in states}) == 1
 
     def check_alike(self):
-        """Ends with one state on all of them."""
+        """Waits until all pods have the same state."""
         within(20, "the same state on all nodes", self.agreed)
 
 
 def tail(path):
-    """The last lines of a node's log."""
+    """Returns the last lines of a node's log."""
     with open(path, encoding="utf-8", errors="replace") as file:
         return " | ".join(file.read().splitlines()[-3:])
 
 
 @contextlib.contextmanager
 def load_on(cluster):
-    """Load while the block runs; then what it was promised is looked up on every node."""
+    """Runs load during the block, then verifies the acknowledged writes on every node."""
     load = Load(cluster.network)
     load.start()
     try:
@@ -145,7 +148,7 @@ def load_on(cluster):
             answer = ask(pod.address, "GET", CONFIGS, pairs, 6)
             expect(answer == (200, content), f"{pod.name}: {data_id} is {answer}, not {content}")
     last = load.acknowledged["slow"]
-    expect(last in load.heard, f"the listener did not hear of {last!r}")
+    expect(last in load.heard, f"the listener did not receive {last!r}")
     cluster.check_alike()
 
 
@@ -153,30 +156,30 @@ def load_on(cluster):
 
 
 def founding(cluster):
-    """Three empty pods, the last one late, become one cluster; the others are ready first then."""
+    """Three empty pods that start at different times bootstrap one cluster."""
     for late, pod in enumerate(cluster.replicas):
         time.sleep(late)
         pod.start()
     took = cluster.wait_ready(cluster.replicas, 60)
     status, _ = ask(cluster.pods[0].address, "GET", CONFIGS, key("any"), 5)
-    expect(status == 403, f"whoever is not known is answered {status}")
+    expect(status == 403, f"an anonymous read returned {status}, expected 403")
     code, token, err = cluster.pods[0].exec("/quorate", "user", "add", "tester", "--admin", "--generate")
-    expect(code == 0, f"no administrator: {err}")
+    expect(code == 0, f"cannot create an administrator: {err}")
     IDENTITY["accessToken"] = token.strip()
     within(10, "a leader", cluster.leader)
     ids = {cluster.state(pod)["clusterId"] for pod in cluster.replicas}
     expect(len(ids) == 1 and None not in ids, f"clusters: {ids}")
-    expect(all(len(cluster.state(pod)["peers"]) == 3 for pod in cluster.replicas), "members")
-    # A name of another namespace's form reaches a node, and one that does not exist does not.
+    expect(all(len(cluster.state(pod)["peers"]) == 3 for pod in cluster.replicas), "expected 3 peers")
+    # A cross-namespace DNS name must resolve, and a nonexistent name must not.
     code, _, err = cluster.pods[0].exec("/quorate", "health", "--http", "quorate-1.quorate-peers.default.svc:8848")
-    expect(code == 0, f"the address for clients is not found: {err}")
+    expect(code == 0, f"cannot reach a pod by its cross-namespace name: {err}")
     code, _, _ = cluster.pods[0].exec("/quorate", "health", "--http", "quorate-9.quorate-peers:8848")
-    expect(code != 0, "a name that does not exist is found")
+    expect(code != 0, "a nonexistent name resolved")
     say(f"ready {took:.1f} s after the last pod started")
 
 
 def rolling(cluster):
-    """Each pod in turn is stopped and comes back under another address; no write fails."""
+    """Each pod restarts in turn with a new address, and no write fails."""
     with load_on(cluster):
         time.sleep(2)
         for pod in reversed(cluster.replicas):
@@ -184,9 +187,9 @@ def rolling(cluster):
             id_before = cluster.state(pod)["nodeId"]
             pre_stop, term = cluster.stop(pod)
             pod.start()
-            expect(pod.address != before, "the address is the same")
+            expect(pod.address != before, "the pod's address did not change")
             took = cluster.wait_ready([pod], 60)
-            expect(cluster.state(pod)["nodeId"] == id_before, "another id")
+            expect(cluster.state(pod)["nodeId"] == id_before, "the node ID changed")
             say(
                 f"{pod.name} {'led' if led else 'followed'}: preStop {pre_stop:.2f} s, SIGTERM "
                 f"{term:.2f} s, {before} -> {pod.address}, ready after {took:.1f} s"
@@ -195,32 +198,32 @@ def rolling(cluster):
 
 
 def majority(cluster):
-    """Two of three gone: liveness holds, readiness falls, reads go on; then all is well again."""
+    """With two of three pods down, liveness passes, readiness fails and reads still work."""
     within(10, "a leader", cluster.leader)
     ask(cluster.pods[0].address, "POST", CONFIGS, key("kept") | {"content": "kept"}, 5)
     survivor, *others = cluster.replicas
     within(5, "the write everywhere", cluster.agreed)
     for pod in others:
-        # The second one may lead, and then nobody can take over.
+        # The second pod may be the leader, with no quorum left for a leader transfer.
         cluster.stop(pod, hands_over=False)
     _, fell = within(20, "not ready", lambda: survivor.probe("readiness") != 200)
     _, _, period, _, allowed = cluster.manifest.probe("readiness")
     within(period * (allowed + 2), "out of the service", lambda: not survivor.is_ready.is_set())
     ended = time.monotonic() + 5
     while time.monotonic() < ended:
-        expect(survivor.probe("liveness") == 200, "liveness fails without a majority")
+        expect(survivor.probe("liveness") == 200, "liveness fails without a quorum")
         time.sleep(0.5)
     answer = ask(survivor.address, "GET", CONFIGS, key("kept"), 5)
-    expect(answer == (200, "kept"), f"a read without a majority: {answer}")
+    expect(answer == (200, "kept"), f"a read without a quorum: {answer}")
     for pod in others:
         pod.start()
     took = cluster.wait_ready(cluster.replicas, 60)
     cluster.check_alike()
-    say(f"not ready {fell:.1f} s after the second was gone; all ready {took:.1f} s after they came")
+    say(f"not ready {fell:.1f} s after quorum loss; all ready {took:.1f} s after restart")
 
 
 def volume(cluster):
-    """One machine and its volume are lost: the pod comes back empty and takes its own place."""
+    """A machine and its volume are lost. The pod restarts empty and replaces its old node ID."""
     lost = cluster.replicas[1]
     old = cluster.state(lost)["nodeId"]
     with load_on(cluster):
@@ -237,7 +240,7 @@ def volume(cluster):
             lambda: cluster.voters_are(cluster.replicas) and cluster.state(lost)["nodeId"] != old,
         )
         took = time.monotonic() - gone
-        expect(took >= REPLACE_SECONDS, f"replaced after {took:.1f} s, before the old id was silent")
+        expect(took >= REPLACE_SECONDS, f"replaced after {took:.1f} s, before the replacement delay")
         cluster.wait_ready([lost], 30)
         new = cluster.state(lost)["nodeId"]
         listed = {it["id"] for it in cluster.members(cluster.replicas[0]).values()}
@@ -246,8 +249,11 @@ def volume(cluster):
 
 
 def scaling(cluster):
-    """3 -> 5 -> 3 -> 5 under load: later ordinals join by themselves, members leave before pods do,
-    and whoever was scaled away comes back with an empty volume."""
+    """Scales 3 -> 5 -> 3 -> 5 under load.
+
+    New pods join automatically, members are removed before their pods stop, and removed pods
+    return with empty volumes.
+    """
     cluster.network.add_addresses(4)
     with load_on(cluster):
         for turn in (1, 2):
@@ -260,7 +266,7 @@ def scaling(cluster):
             if turn == 2:
                 say(f"five voters again, {up:.1f} s after all were ready")
                 return
-            # What the chart's job runs; by hand it is the same from inside any pod.
+            # The command that the Helm chart's job runs. It also works from inside any pod.
             leaving = [cluster.manifest.address(pod.name) for pod in reversed(more)]
             started = time.monotonic()
             code, out, err = cluster.pods[0].exec(
@@ -273,7 +279,7 @@ def scaling(cluster):
             cluster.replicas = cluster.pods[:FOUNDERS]
             within(20, "three voters", lambda: cluster.voters_are(cluster.replicas))
             code, out, err = cluster.pods[0].exec("/quorate", "cluster", "remove", "--if-present", *leaving)
-            expect(code == 0, f"removed a second time: {out}{err}")
+            expect(code == 0, f"repeating the removal failed: {out}{err}")
             for pod in reversed(more):
                 cluster.stop_removed(pod)
                 pod.lose_volume()  # whenScaled: Delete
@@ -284,7 +290,7 @@ STEPS = [founding, rolling, majority, volume, scaling]
 
 
 def prepare(scratch, manifest):
-    """The files that a pod mounts."""
+    """Creates the files that the pods mount."""
     for folder in ("logs", "volumes", "settings", "secret"):
         os.makedirs(f"{scratch}/{folder}", exist_ok=True)
     def write(name, text):
@@ -315,7 +321,7 @@ def main():
     cluster = Set(manifest, network, scratch)
     passed = failed = 0
     for step in STEPS:
-        # Every other step needs what founding makes.
+        # All other steps need the cluster that `founding` creates.
         if step.__name__ not in wanted and step is not founding:
             continue
         started = time.monotonic()
@@ -333,7 +339,7 @@ def main():
                     print(f"     {pod.name}: {tail(pod.log_path)}")
             break
     print(f"pods: {passed} passed, {failed} failed")
-    # Whatever still runs ends with this process's namespaces.
+    # Remaining processes are killed when this process's namespaces are destroyed.
     sys.stdout.flush()
     os._exit(1 if failed else 0)
 

@@ -1,4 +1,4 @@
-"""The StatefulSet as its pods see it: environment, probes, preStop."""
+"""Reads a pod's environment, probes and preStop hook from the StatefulSet manifest."""
 
 import re
 
@@ -6,7 +6,7 @@ import yaml
 
 
 class Manifest:
-    """What the plain manifests say of one pod."""
+    """The pod specification in the plain Kubernetes manifests."""
 
     NAMESPACE = "default"
 
@@ -26,7 +26,7 @@ class Manifest:
         self.pre_stop = self.container["lifecycle"]["preStop"]["exec"]["command"]
 
     def probe(self, name):
-        """(path, port, period, timeout, failures allowed) of startup, liveness or readiness."""
+        """Returns (path, port, period, timeout, failure threshold) of the named probe."""
         probe = self.container[f"{name}Probe"]
         ports = {it["name"]: it["containerPort"] for it in self.container["ports"]}
         port = ports[probe["httpGet"]["port"]]
@@ -34,7 +34,7 @@ class Manifest:
         return path, port, probe["periodSeconds"], probe["timeoutSeconds"], probe["failureThreshold"]
 
     def environment(self, pod):
-        """The variables of one pod, with $(NAME) resolved as the kubelet does."""
+        """Returns a pod's environment variables, with $(NAME) expanded as the kubelet does."""
         fields = {"metadata.name": pod, "metadata.namespace": self.NAMESPACE}
         found = {}
         for variable in self.container["env"]:
@@ -47,9 +47,9 @@ class Manifest:
         return found
 
     def secret_file(self):
-        """Where the pod finds the cluster's secret."""
+        """Returns the path of the cluster secret inside the pod."""
         return self.environment("")["QUORATE_CLUSTER_SECRET_FILE"]
 
     def address(self, pod):
-        """How members call the pod."""
+        """Returns the pod's advertised peer address."""
         return self.environment(pod)["QUORATE_ADVERTISE"]

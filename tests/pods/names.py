@@ -1,5 +1,8 @@
-"""A name server that tells old news, as a cluster's does: answers, and that there is none, are kept
-for five seconds. In a cluster it is thirty, which is as long as the manifests wait between two pods."""
+"""A DNS server that returns stale records, like a cluster's caching DNS.
+
+Positive and negative responses are cached for 5 s. A real cluster caches them for 30 s, which
+is how long the manifests wait between two pods.
+"""
 
 import socket
 import struct
@@ -12,7 +15,7 @@ NO_SUCH_NAME = 3
 
 
 class Names:
-    """Answers on port 53 of one address until the process ends."""
+    """Serves DNS on port 53 of one address until the process exits."""
 
     def __init__(self, host):
         self._truth = {}
@@ -23,7 +26,7 @@ class Names:
         threading.Thread(target=self._serve, daemon=True).start()
 
     def set(self, name, addresses):
-        """From now on, but for what is still kept. An empty list takes the name away."""
+        """Sets a name's addresses, visible once its cache entry expires. An empty list removes it."""
         with self._lock:
             self._truth[name] = list(addresses)
 
@@ -42,7 +45,7 @@ class Names:
             try:
                 self._socket.sendto(self._answer(query), asker)
             except (IndexError, OSError, UnicodeDecodeError, struct.error):
-                continue  # A garbled question, or an asker that is gone.
+                continue  # A malformed query or an unreachable client.
 
     def _answer(self, query):
         labels, at = [], 12

@@ -1,6 +1,8 @@
-"""Pods: a network namespace each, with the image's files read-only, a volume, and the probes and the
-stop that the manifest gives them. The bridge, the name server and the list of endpoints stand for
-what a cluster has."""
+"""Simulated pods and cluster network.
+
+Each pod has a network namespace, a read-only copy of the image, a volume, and the manifest's
+probes and shutdown sequence. A bridge, a DNS server and an endpoint list replace the cluster.
+"""
 
 import collections
 import http.client
@@ -11,7 +13,7 @@ import threading
 import time
 
 BRIDGE = "10.77.0.1"
-# As long as the endpoints of a service take to reach the others.
+# Propagation delay of changes to a Service's endpoints.
 LATE_SECONDS = 0.5
 
 
@@ -21,7 +23,7 @@ def run(*command):
 
 
 class Network:
-    """The bridge, the addresses and who is ready. Freed addresses go to other pods soon."""
+    """The bridge, the address pool and the ready endpoints. Released addresses are soon reused."""
 
     DOMAIN = "default.svc.cluster.local"
 
@@ -34,7 +36,7 @@ class Network:
 
     @staticmethod
     def make_bridge():
-        """In the namespace of this process."""
+        """Creates the bridge in this process's network namespace."""
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "pods", "type", "bridge")
         run("ip", "address", "add", f"{BRIDGE}/24", "dev", "pods")
@@ -43,22 +45,22 @@ class Network:
         run("mount", "-t", "tmpfs", "none", "/run/netns")
 
     def take(self):
-        """An address that has been free the longest."""
+        """Allocates the address that has been free the longest."""
         with self._lock:
             return self._free.popleft()
 
     def give_back(self, address):
-        """The address of a pod that is gone."""
+        """Returns a deleted pod's address to the pool."""
         with self._lock:
             self._free.append(address)
 
     def add_addresses(self, count):
-        """For more pods."""
+        """Adds addresses to the pool."""
         with self._lock:
             self._free.extend(f"10.77.0.{100 + n}" for n in range(count))
 
     def publish(self, pod, address):
-        """Tells the name server of a pod's address, or with None that it is gone."""
+        """Publishes a pod's address in DNS, or removes it if the address is None."""
         self._later(self._publish, pod, address)
 
     def _publish(self, pod, address):
@@ -69,7 +71,7 @@ class Network:
         self.names.set(f"quorate-peers.{self.DOMAIN}", there)
 
     def ready(self, pod, address):
-        """Puts a pod into the client service, or with None takes it out."""
+        """Adds a pod to the client Service, or removes it if the address is None."""
         self._later(self._set_ready, pod, address)
 
     def _set_ready(self, pod, address):
@@ -78,7 +80,7 @@ class Network:
         self.names.set(f"quorate.{self.DOMAIN}", self.endpoints())
 
     def endpoints(self):
-        """Addresses of the ready pods, as clients know them by now."""
+        """Returns the addresses of the ready pods, as currently visible to clients."""
         with self._lock:
             return [address for address in self._ready.values() if address]
 
@@ -90,7 +92,7 @@ class Network:
 
 
 class Pod:
-    """One pod of the StatefulSet: its volume stays, the rest is new at each start."""
+    """One pod of the StatefulSet. Only its volume survives a restart."""
 
     def __init__(self, manifest, network, scratch, name):
         self.manifest, self.network, self.name = manifest, network, name
@@ -108,7 +110,7 @@ class Pod:
     # --- start ---------------------------------------------------------------------------------
 
     def start(self):
-        """A new namespace with a new address, and the node in it."""
+        """Starts the node in a new network namespace with a new address."""
         self._generation += 1
         self.address = self.network.take()
         self._make_volume()
@@ -120,13 +122,13 @@ class Pod:
 
     @property
     def namespace(self):
-        """Name of its network namespace."""
+        """The name of the pod's network namespace."""
         return f"{self.name}-{self._generation}"
 
     def _make_volume(self):
         if os.path.isdir(self.volume):
             return
-        # As a new file system comes: of root's, writable by the group alone, not quite empty.
+        # Mimic a new file system: owned by root, group-writable, and containing lost+found.
         os.makedirs(f"{self.volume}/lost+found")
         os.chmod(f"{self.volume}/lost+found", 0o700)
         os.chown(self.volume, 0, self.manifest.group)
@@ -139,7 +141,7 @@ class Pod:
         run("ip", "link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", space)
         run("ip", "link", "set", end, "master", "pods", "up")
         inside = ("ip", "-n", space)
-        # The same hardware address for the same address, so that nobody's table is out of date.
+        # Derive the MAC address from the IP address, so that ARP caches stay valid.
         run(*inside, "link", "set", "eth0", "address", f"02:00:0a:4d:00:{last:02x}")
         run(*inside, "address", "add", f"{self.address}/24", "dev", "eth0")
         run(*inside, "link", "set", "lo", "up")
@@ -177,7 +179,7 @@ class Pod:
             )
 
     def exec(self, *command, timeout=60):
-        """Runs the image's binary in the pod; (exit code, standard output, standard error)."""
+        """Runs a command in the pod and returns (exit code, stdout, stderr)."""
         root = f"{self.scratch}/roots/{self.name}"
         user, group = self.manifest.user, self.manifest.group
         inside = ["nsenter", f"--target={self.process.pid}", "--net", "--mount"]
@@ -206,12 +208,14 @@ class Pod:
             connection.close()
 
     def probe(self, name):
-        """Asks once, as the probe of this name does; the status, or None."""
+        """Runs the named probe once and returns the HTTP status, or None if the request fails."""
         path, port, _, timeout, _ = self.manifest.probe(name)
         return self._get(path, port, timeout)
 
     def _watch(self, ended):
-        """What the kubelet does. A liveness that fails as often as the manifest allows is found."""
+        """Runs the probes like the kubelet, and records liveness failures that reach the
+        threshold.
+        """
         _, _, period, _, allowed = self.manifest.probe("startup")
         for _ in range(allowed):
             if self.probe("startup") == 200 or ended.wait(period):
@@ -245,8 +249,10 @@ class Pod:
     # --- end -----------------------------------------------------------------------------------
 
     def stop(self):
-        """Ends the pod as the kubelet does: leaves the service, preStop, SIGTERM, and after the
-        grace SIGKILL. (seconds of preStop, seconds of SIGTERM, exit code, what preStop said)"""
+        """Stops the pod like the kubelet: endpoint removal, preStop, SIGTERM, then SIGKILL.
+
+        Returns (preStop seconds, SIGTERM seconds, exit code, preStop error).
+        """
         started = time.monotonic()
         self._leave()
         code, out, err = self.exec(*self.manifest.pre_stop, timeout=self.manifest.grace)
@@ -263,7 +269,7 @@ class Pod:
         return asked - started, ended - asked, code, said
 
     def lose_machine(self):
-        """Ends at once and without a word, as when the machine is gone."""
+        """Disconnects and kills the pod, as if its machine had failed."""
         self._leave()
         run("ip", "link", "delete", f"veth-{self.name[-1]}")
         self.process.kill()
@@ -277,7 +283,7 @@ class Pod:
 
     def _clean(self):
         run("ip", "netns", "delete", self.namespace)
-        # Goes with its namespace, but not at once.
+        # Deleting the namespace also removes the link, but asynchronously.
         link = f"veth-{self.name[-1]}"
         subprocess.run(["ip", "link", "delete", link], check=False, stderr=subprocess.DEVNULL)
         self.network.publish(self.name, None)
@@ -285,5 +291,5 @@ class Pod:
         self.address = None
 
     def lose_volume(self):
-        """Deletes the claim; the next start finds a new volume."""
+        """Deletes the volume claim. The next start gets an empty volume."""
         shutil.rmtree(self.volume)

@@ -83,7 +83,7 @@ fn check(seeds: std::ops::Range<u64>, is_one: bool) {
     for report in &failed {
         println!(
             "seed {} failed, trace {:016x}:\n{}\n{}\nto reproduce: QUORATE_SIM_SEED={} cargo test -p \
-             quorate-server --test simulation promises",
+             quorate-server --test simulation _hold_",
             report.seed,
             report.hash.0,
             report.tail,

@@ -15,16 +15,16 @@ trap 'rm -rf "$copy"' EXIT
 (cd "$root" && git ls-files -z | tar --null -cf - -T -) | tar -xf - -C "$copy"
 cd "$copy"
 git apply "$patch"
-promises() {
-    tests/run-matching -q -p quorate-server --test simulation -- promises chosen:: "$@"
+simulate() {
+    tests/run-matching -q -p quorate-server --test simulation -- _hold_ chosen:: "$@"
 }
 # Fails here if the build or a filter is broken. Below, that would look like a caught mutant.
-promises --list >/dev/null
+simulate --list >/dev/null
 # shellcheck disable=SC2046 # a word for each name
 [ $# -gt 0 ] || set -- $(sed -n 's/.*mutant("\([a-z-]*\)").*/\1/p' "$patch" | sort -u)
 escaped=0
 for name in "$@"; do
-    if QUORATE_MUTANT=$name promises --nocapture >run.txt 2>&1; then
+    if QUORATE_MUTANT=$name simulate --nocapture >run.txt 2>&1; then
         echo "| $name | ESCAPED under $QUORATE_SIM_SEEDS |"
         escaped=1
     else

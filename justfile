@@ -1,6 +1,6 @@
-# Shorthands; everything works without `just`.
+# Optional shortcuts. Everything also works without `just`.
 
-# What `cargo` can mend by itself.
+# Apply cargo's automatic fixes.
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -9,14 +9,14 @@ fix:
 ci:
     .ci/run
 
-# The same checks and the slow ones.
+# The required checks plus the slow ones.
 ci-full:
     .ci/full
 
-# Load beside its baselines.
+# Run the benchmarks against their baselines.
 bench *ARGS:
     cargo bench -p quorate-server --bench bench -- {{ARGS}}
 
-# The image and the compose file with a real engine.
+# Test the image and the Compose file with a real container engine.
 deploy:
     deploy/check.sh

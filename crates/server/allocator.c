@@ -1,3 +1,3 @@
-/* jemalloc looks for this name: unused memory is given back after a second, not after ten
+/* jemalloc reads its options from this symbol. Return unused memory to the OS after 1 s, not 10 s
  * (docs/decisions/one-allocation-per-datum.md). */
 const char *_rjem_malloc_conf = "dirty_decay_ms:1000,muzzy_decay_ms:0";

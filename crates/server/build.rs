@@ -1,5 +1,5 @@
-//! Compiles `nacos.proto` with a protobuf compiler written in Rust, so that no protoc is needed, and packs
-//! the built files of the console, so that no Node is. And says how the allocator works, wherever it is built.
+//! Build script. Compiles `nacos.proto` with protox and embeds the prebuilt console, so that
+//! neither protoc nor Node.js is required. Also links the allocator's options into every build.
 
 use std::error::Error;
 use std::io::Write;
@@ -15,15 +15,15 @@ const CONSOLE: [&str; 6] =
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=../../proto");
     let files = protox::compile(["nacos.proto"], ["../../proto"])?;
-    // A request has few headers: comparing their names costs less than hashing them.
+    // A request has few headers, so a `BTreeMap` is cheaper than hashing their names.
     prost_build::Config::new().bytes(["."]).btree_map(["."]).compile_fds(files)?;
     println!("cargo::rerun-if-changed=allocator.c");
-    // Nothing names what is in it, and it is needed all the same.
+    // No Rust code references the symbol, so force the linker to keep it.
     cc::Build::new().file("allocator.c").link_lib_modifier("+whole-archive").compile("allocator");
     pack_console()
 }
 
-/// Each file by itself, and the name of the place that the page looks for them at.
+/// Packs each console file separately, and records the URL prefix from which the page loads them.
 fn pack_console() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=console/dist");
     let (built, packed) =
@@ -36,6 +36,9 @@ fn pack_console() -> Result<(), Box<dyn Error>> {
     }
     let page = fs::read_to_string(built.join("index.html"))?;
     let place = page.split("/console/-/").nth(1).and_then(|rest| rest.split('/').next());
-    println!("cargo::rustc-env=CONSOLE_PLACE={}", place.ok_or("the page names no files")?);
+    println!(
+        "cargo::rustc-env=CONSOLE_PLACE={}",
+        place.ok_or("index.html references no console assets")?
+    );
     Ok(())
 }

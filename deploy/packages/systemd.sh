@@ -66,7 +66,7 @@ done
 
 # The command returns when the node has reported readiness.
 within timeout 60 systemctl enable --now quorate || fail "$(within journalctl --no-pager -u quorate)"
-within systemctl show --property StatusText quorate | grep -q =serves || fail 'the node does not report its status'
+within systemctl show --property StatusText quorate | grep -q =serving || fail 'the node does not report its status'
 within quorate health --data-dir /var/lib/quorate || fail 'the node does not serve'
 [ "$(within stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail 'the data directory is readable by other users'
 # An upgrade restarts the node. Removal stops it and keeps its data.

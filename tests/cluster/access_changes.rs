@@ -35,7 +35,7 @@ async fn disable_and_enable_warn_about_old_java_clients() {
     for command in ["disable", "enable"] {
         let printed = operate(&guarded.cluster, &["user", command, "dev"]).await;
         assert!(printed.err.contains("Java clients older than 2.5"), "{printed:?}");
-        assert_eq!(printed.done(), "done\n");
+        assert_eq!(printed.done(), format!("{command}d user \"dev\"\n"));
     }
 }
 

@@ -65,7 +65,7 @@ async fn whoever_changes_it_is_found() {
     let guarded = Guarded::start(1).await;
     let is_whole = async |count: usize| {
         let told = run(&guarded.cluster, &["audit", "verify"]).await;
-        let shared = format!("changes that all nodes know: whole, {count} records");
+        let shared = format!("replicated log: intact, {count} records");
         assert!(told.contains(&shared), "{told}");
     };
     is_whole(8).await;
@@ -91,7 +91,7 @@ async fn whoever_changes_it_is_found() {
         fs::write(path, after.join("\n") + "\n").unwrap();
         let broken = operate(&guarded.cluster, &["audit", "verify"]).await.refused();
         assert!(
-            broken.contains(&format!(", line {line} ")) && broken.contains("BROKEN"),
+            broken.contains(&format!(", line {line}: ")) && broken.contains("BROKEN"),
             "{broken}"
         );
     }

@@ -222,7 +222,7 @@ async fn a_snapshot_gets_through_connections_that_break() {
     cluster.node(away).set_flag("--advertise", &frail);
     let before = cluster.nodes()[leader].log();
     cluster.node(away).start();
-    let (begins, goes_on) = ("sending a snapshot", "the transfer of a snapshot goes on");
+    let (begins, goes_on) = ("sending a snapshot", "resuming the snapshot transfer");
     // Keep writing, so that newer snapshots are built and the log could be purged up to them.
     wait_until("the snapshot on the lagging node", READY, async || {
         // Count resumptions, not disconnects: a disconnect before the first chunk leaves nothing to

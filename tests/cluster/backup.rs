@@ -169,7 +169,7 @@ async fn a_damaged_backup_is_refused_and_leaves_nothing() {
     flip_a_byte(&file, 60);
     let data = home.path().join("data");
     let refused = restore(&file, &data).await.refused();
-    assert!(refused.contains("is damaged near byte"), "{refused}");
+    assert!(refused.contains("is corrupt near byte"), "{refused}");
     assert!(!data.exists());
     let missing = restore(&home.path().join("absent"), &data).await.refused();
     assert!(missing.contains("absent"), "{missing}");
@@ -224,7 +224,7 @@ async fn a_restore_that_was_cut_off_is_no_node_and_is_begun_anew() {
                 "{point}: the node started on an incomplete restore"
             );
             let said = new.nodes()[0].log();
-            assert!(said.contains("`quorate restore` was cut off"), "{point}: {said}");
+            assert!(said.contains("contains an interrupted restore"), "{point}: {said}");
             restore(&file, &data).await.done();
         }
         new.start_all();
@@ -253,7 +253,7 @@ async fn a_data_directory_is_looked_over() {
     let segment = only_file(&data.join("raft"), "seg");
     flip_a_byte(&segment, 3000);
     let found = quorate(&["check", &path]).await;
-    assert!(!found.success && found.out.contains("WRONG  log:"), "{found:?}");
+    assert!(!found.success && found.out.contains("ERROR       log:"), "{found:?}");
     assert!(found.out.contains(segment.to_str().unwrap()), "{found:?}");
     flip_a_byte(&segment, 3000);
     quorate(&["check", &path]).await.done();

@@ -76,7 +76,7 @@ async fn nodes_change_from_the_secret_to_certificates_under_load() {
         }
     }
     for node in all.nodes() {
-        assert!(!node.log().contains("another cluster secret"), "{}", node.log());
+        assert!(!node.log().contains("cluster secret mismatch"), "{}", node.log());
     }
     let to = all.nodes()[0].peer_address();
     assert_eq!(meet(to, "node").await.unwrap(), certificate("node"));
@@ -102,7 +102,7 @@ async fn nodes_change_from_the_secret_to_certificates_under_load() {
     assert_eq!(all.client(0).metric(name).await.unwrap(), 978_307_200.0);
     for node in all.nodes() {
         assert!(
-            node.log().contains("issuer_ca_file: the certificate of CN=Quorate tests has ended")
+            node.log().contains("issuer_ca_file: certificate \"CN=Quorate tests\" has expired")
         );
     }
 }

@@ -66,11 +66,11 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
     let mut all = tried_alone(&key).await;
     for at in 0..3 {
         wait_until("a problem in the status", READY, async || {
-            problems(&all, at).await.contains("does not serve until you decide").then_some(())
+            problems(&all, at).await.contains("until you choose which data to keep").then_some(())
         })
         .await;
         let told = health(&all, at).await.refused();
-        assert!(told.contains("does not serve until you decide"), "{told}");
+        assert!(told.contains("until you choose which data to keep"), "{told}");
     }
     stays("no node serves", WATCHED, async || {
         for at in 0..3 {
@@ -84,7 +84,7 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
 
     // No data is discarded without `--give-up-data`.
     let log = all.nodes()[1].log();
-    let line = log.lines().filter(|line| line.contains("does not serve until you decide"));
+    let line = log.lines().filter(|line| line.contains("until you choose which data to keep"));
     let line: Vec<_> = line.collect();
     assert_eq!(line.len(), 1, "{log}");
     let mut join = command(line[0], "join");
@@ -108,7 +108,7 @@ async fn issue_13_nodes_that_were_tried_alone_become_one_cluster_when_told_to() 
         assert_eq!(problems(&all, at).await, "[]");
     }
     let log = all.nodes()[0].log();
-    assert_eq!(log.matches(" over: this node is a cluster of its own").count(), 1, "{log}");
+    assert_eq!(log.matches(" alarm cleared: cluster ID conflict: this node is a single-node").count(), 1, "{log}");
 
     // The data that was set aside is still a valid data directory.
     let entries = std::fs::read_dir(all.nodes()[2].data()).unwrap().map(|it| it.unwrap().path());
@@ -131,7 +131,7 @@ async fn a_node_that_is_told_to_keep_its_data_serves_and_says_what_is_wrong() {
     let key = Key::new("mine");
     let mut all = tried_alone(&key).await;
     let told = wait_until("a problem in the status", READY, async || {
-        Some(problems(&all, 2).await).filter(|it| it.contains("does not serve until you decide"))
+        Some(problems(&all, 2).await).filter(|it| it.contains("until you choose which data to keep"))
     })
     .await;
     run(&command(&told, "keep")).await;
@@ -153,7 +153,7 @@ async fn a_node_that_is_told_to_keep_its_data_serves_and_says_what_is_wrong() {
     for at in [0, 1] {
         let told = wait_until("advice to join the serving node", READY, async || {
             let told = problems(&all, at).await;
-            let joins = |peer| told.contains(&format!("to give its data up and join {peer} run"));
+            let joins = |peer| told.contains(&format!("to set this node's data aside and join {peer}, run"));
             serving.iter().any(joins).then_some(told)
         })
         .await;
@@ -207,7 +207,7 @@ async fn a_directory_of_another_cluster_does_not_just_serve() {
     other.node(0).start();
     other.nodes()[0].answering().await;
     let told = wait_until("a problem in the status", READY, async || {
-        Some(problems(&other, 0).await).filter(|it| it.contains("does not serve until you decide"))
+        Some(problems(&other, 0).await).filter(|it| it.contains("until you choose which data to keep"))
     })
     .await;
     assert!(!other.client(0).is_ready().await);
@@ -230,7 +230,7 @@ async fn issue_13_nobody_is_told_to_start_a_node_that_runs() {
     all.node(1).wipe();
     all.node(1).set_flag("--peers", &taken);
     all.node(1).start();
-    let advice = format!("with their own data directories: other nodes answer at {taken}");
+    let advice = format!("original data directories; different nodes now respond at {taken}");
     wait_until("the advice in the status", READY, async || {
         problems(&all, 0).await.contains(&advice).then_some(())
     })
@@ -275,7 +275,7 @@ async fn peers_of_another_cluster_are_told_and_former_members_are_not() {
     all.node(asked).start();
     all.nodes()[asked].ready().await;
     wait_until("a problem in the status", READY, async || {
-        problems(&all, asked).await.contains(&format!("other clusters: {foreign}")).then_some(())
+        problems(&all, asked).await.contains(&format!("belong to other clusters ({foreign}")).then_some(())
     })
     .await;
     let told = health(&all, asked).await;

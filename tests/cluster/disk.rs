@@ -161,7 +161,7 @@ async fn a_full_leader_hands_over_and_does_not_stand() {
     let leader = all.leader().await;
     // Use the nodes' log timestamps, because this test's own writes and polls add delay.
     let full_at = logged(&all.nodes()[full], "no space for")[0];
-    let leads_at = *logged(&all.nodes()[leader], "this node leads").last().expect("it leads");
+    let leads_at = *logged(&all.nodes()[leader], "became leader").last().expect("it leads");
     let took = leads_at.saturating_sub(full_at);
     assert!(took < Duration::from_secs(2) + late, "handed over after {took:?}, {late:?} late");
     write_much(&client).await;

@@ -89,7 +89,7 @@ async fn connections_leave_the_log_its_files() {
     let http = node.client().address().to_string();
     wait_until("health", READY, async || {
         let health = quorate(&["health", "--http", &http]).await;
-        (health.success && health.err.contains("clients have all")).then_some(())
+        (health.success && health.err.contains("connection limit reached: all")).then_some(())
     })
     .await;
     drop(open);
@@ -134,7 +134,7 @@ async fn what_has_no_file_waits_for_one() {
     }
     write_until_there_are_new_files(node).await;
     let log = node.log();
-    assert!(log.contains("too many files are open") && !log.contains("no space"), "{log}");
+    assert!(log.contains("too many open files: cannot create") && !log.contains("no space"), "{log}");
     assert_eq!(node.log().matches("---- start").count(), 1);
 }
 

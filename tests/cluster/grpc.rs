@@ -88,7 +88,7 @@ async fn a_type_that_nobody_says_stays() {
         };
         assert!(publish("{\"a\":1}").await.is_success());
         let refused = publish("{").await;
-        assert!(refused.error_code() == 400 && refused.text.contains("no JSON"), "{refused:?}");
+        assert!(refused.error_code() == 400 && refused.text.contains("invalid JSON"), "{refused:?}");
         let told =
             client.ask("ConfigQueryRequest", &json!({"dataId": "k", "group": "G"})).await.unwrap();
         assert_eq!(told.body["contentType"], "json", "{version}");

@@ -213,7 +213,7 @@ async fn an_old_copy_of_a_data_directory_is_refused() {
     all.node(at).start();
     assert!(!all.node(at).exit(READY).await.success());
     let log = all.nodes()[at].log();
-    assert!(log.contains("is an old copy"), "{log}");
+    assert!(log.contains("is an outdated copy"), "{log}");
 }
 
 #[tokio::test]
@@ -240,6 +240,6 @@ async fn an_old_copy_with_more_starts_is_known_by_its_log() {
     all.node(at).start();
     assert!(!all.node(at).exit(READY).await.success());
     let log = all.nodes()[at].log();
-    assert!(log.contains("but it has confirmed index"), "{log}");
+    assert!(log.contains("but the node has acknowledged index"), "{log}");
     assert_eq!(all.leader().await, leader);
 }

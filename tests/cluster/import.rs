@@ -194,8 +194,8 @@ async fn import_keeps_passwords_and_is_idempotent() {
         "disabled": ["user bob: has the Nacos default password", "user nacos: has the Nacos default password"],
         "notUnderstood": [
             "user LDAP_eve: LDAP user; run quorate issuer add eve --url ldap --claim sub=eve --role reader",
-            "role anonymous: a reserved name: grant its permissions yourself",
-            "role reader: dev:(a|b):* r: grants nothing here; it matches dev:a:config/x",
+            "role anonymous: reserved name; grant its permissions manually",
+            "role reader: dev:(a|b):* r: grants nothing in Quorate; as a regular expression, it matches dev:a:config/x",
         ],
     });
     let config = "/nacos/v1/cs/configs?dataId=x&group=a&tenant=dev&content=y";
@@ -285,7 +285,7 @@ async fn import_rejects_invalid_hashes_and_names() {
         let report: Value = serde_json::from_str(&report).unwrap();
         assert!(
             status == 200
-                && report["notUnderstood"][0].as_str().unwrap().contains("no bcrypt hash"),
+                && report["notUnderstood"][0].as_str().unwrap().contains("not a bcrypt hash"),
             "{report}"
         );
     }

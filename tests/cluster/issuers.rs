@@ -243,12 +243,12 @@ async fn a_job_comes_in_with_the_token_of_its_issuer() {
     let mut no_end = claims.clone();
     no_end.as_object_mut().unwrap().remove("exp");
     for (changed, why) in [
-        (with(&claims, "aud", "another"), "another audience"),
+        (with(&claims, "aud", "another"), "wrong audience"),
         (with(&claims, "iss", "https://issuer.example"), "unknown issuer"),
         (with(&claims, "exp", now - 100), "token expired!"),
         (with(&claims, "exp", now), "token expired!"),
         (with(&claims, "nbf", now + 200), "token invalid!"),
-        (with(&claims, "repository", "acme/other"), "no issuer"),
+        (with(&claims, "repository", "acme/other"), "no role mapping"),
         (with(&claims, "sub", "a\nb"), "token invalid!"),
         (no_end, "token invalid!"),
     ] {

@@ -292,7 +292,7 @@ async fn an_answer_of_one_issuer_is_not_taken_for_another() {
 
     let begun = begin(&guarded, "sso").await;
     assert_eq!(begun.redirect_uri, format!("{console}%2Fsso"));
-    for (iss, why) in [(None, "(iss)"), (Some(&*other.url), "of another issuer")] {
+    for (iss, why) in [(None, "(iss)"), (Some(&*other.url), "from a different issuer")] {
         let (status, told) = end(&guarded, &begun, iss).await;
         assert!(status == 403 && told["message"].as_str().unwrap().contains(why), "{told}");
     }

@@ -90,22 +90,22 @@ async fn an_operator_adds_shows_checks_and_removes() {
     let done = cluster(all.client(asked), &["add", &peer, "--learner"]).await.done();
     assert!(done.contains("as a learner"), "{done}");
     let shown = cluster(all.client(asked), &["status"]).await.done();
-    assert!(shown.contains("stays a learner, as it was added"), "{shown}");
+    assert!(shown.contains("added as a learner; not promoted automatically"), "{shown}");
     wait_until("healthy", READY, async || {
         let checked = cluster(all.client(asked), &["check"]).await;
         (checked.success && checked.out.contains("healthy: all members")).then_some(())
     })
     .await;
     let again = cluster(all.client(asked), &["add", &peer, "--learner"]).await.done();
-    assert!(again.contains("a member already"), "{again}");
+    assert!(again.contains("is already a member"), "{again}");
     let done = cluster(all.client(asked), &["remove", &peer]).await.done();
     assert!(done.contains("removed"), "{done}");
     let twice = cluster(all.client(asked), &["remove", &peer]).await.refused();
-    assert!(twice.contains("is no member"), "{twice}");
+    assert!(twice.contains("is not a cluster member"), "{twice}");
     let twice = cluster(all.client(asked), &["remove", "--if-present", &peer]).await.done();
     assert!(twice.contains("nothing"), "{twice}");
     let nobody = cluster(all.client(asked), &["add", "127.0.0.1:1"]).await.refused();
-    assert!(nobody.contains("no node answers at 127.0.0.1:1"), "{nobody}");
+    assert!(nobody.contains("cannot reach a node at 127.0.0.1:1"), "{nobody}");
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn an_operator_replaces_a_voter_unless_it_is_the_only_one() {
     cluster(all.client(0), &["add", &learner, "--learner"]).await.done();
     all.nodes()[1].ready().await;
     let refused = cluster(all.client(0), &["replace", &first, &learner]).await.refused();
-    assert!(refused.contains("is the only voter: add a node"), "{refused}");
+    assert!(refused.contains("is the only voter and cannot be replaced"), "{refused}");
     cluster(all.client(0), &["add", &second]).await.done();
     let done = cluster(all.client(0), &["replace", &second, &learner]).await.done();
     assert!(done.contains("replaced"), "{done}");
@@ -136,7 +136,7 @@ async fn an_operator_hands_leadership_over_and_takes_snapshots() {
     let next = (leader + 1) % 3;
     let peer = all.nodes()[next].peer();
     let done = cluster(all.client((leader + 2) % 3), &["transfer-leader", &peer]).await.done();
-    assert!(done.contains("leads now"), "{done}");
+    assert!(done.contains("is now the leader"), "{done}");
     assert_eq!(all.leader().await, next);
     let idle = cluster(all.client(leader), &["transfer-leader", "--from-self"]).await.done();
     assert!(idle.contains("nothing"), "{idle}");
@@ -157,7 +157,7 @@ async fn removing_a_member_whose_loss_would_break_the_quorum_is_refused() {
     let peer = all.nodes()[other].peer();
     wait_until("the removal to be rejected", READY, async || {
         let refused = cluster(all.client(leader), &["remove", &peer]).await;
-        refused.err.contains("only 1 answer").then_some(())
+        refused.err.contains("would lose quorum: only 1 of").then_some(())
     })
     .await;
     let peer = all.nodes()[dead].peer();
@@ -179,7 +179,7 @@ async fn a_node_of_another_cluster_is_refused() {
     let peer = other.nodes()[0].peer();
     let refused = cluster(all.client(0), &["add", &peer]).await.refused();
     assert!(refused.contains("belongs to another cluster"), "{refused}");
-    assert!(refused.contains("move its data directory away"), "{refused}");
+    assert!(refused.contains("move its data directory aside"), "{refused}");
 }
 
 #[tokio::test]
@@ -268,7 +268,7 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
     wait_until("the missing peer in the status", READY, async || {
         let status = cluster_status(all.client(0)).await;
         let shown = cluster(all.client(0), &["status"]).await.done();
-        let is_told = shown.contains(&format!("waits for {missing}\n"));
+        let is_told = shown.contains(&format!("waiting for   {missing}\n"));
         (is_told && status["waitsFor"] == serde_json::json!([missing])).then_some(())
     })
     .await;
@@ -283,7 +283,7 @@ async fn a_founding_warns_of_nothing_and_the_start_says_where_all_is() {
         let log = node.log();
         assert_eq!(alarms(&log), Vec::<&str>::new());
         let line =
-            log.lines().find(|line| line.contains(" listens ")).expect("a line of the start");
+            log.lines().find(|line| line.contains(" server listening ")).expect("a line of the start");
         for part in
             [node.data().to_str().unwrap(), &node.peer(), &node.client().address().to_string()]
         {
@@ -303,7 +303,7 @@ async fn a_status_shows_releases_and_the_node_that_was_asked() {
         (shown.matches(&release).count() == 3).then_some(shown)
     })
     .await;
-    let line = format!("asked     {id} at {}\n", all.nodes()[asked].peer());
+    let line = format!("node          {id} at {}\n", all.nodes()[asked].peer());
     assert!(shown.contains(&line), "{shown}");
     let status = cluster_status(all.client(asked)).await;
     assert_eq!(status["asked"]["nodeId"], id);
@@ -364,7 +364,7 @@ async fn loses_the_majority(mut all: Cluster, survivor: usize) {
     }
     let log = wait_until("the quorum loss alarm", READY, async || {
         let log = all.nodes()[survivor].log();
-        log.lines().last()?.contains("no majority").then_some(log)
+        log.lines().last()?.contains("quorum lost").then_some(log)
     })
     .await;
     let last = log.lines().last().unwrap();
@@ -374,7 +374,7 @@ async fn loses_the_majority(mut all: Cluster, survivor: usize) {
     all.start_all();
     all.ready().await;
     wait_until("the alarm to clear", READY, async || {
-        all.nodes()[survivor].log().contains("over: no majority").then_some(())
+        all.nodes()[survivor].log().contains("alarm cleared: quorum lost").then_some(())
     })
     .await;
     // Logs use hexadecimal node IDs, as the status does.
@@ -383,7 +383,7 @@ async fn loses_the_majority(mut all: Cluster, survivor: usize) {
         assert!(!node.log().contains(&decimal.to_string()), "{}", node.log());
         wait_until("every alarm to clear", READY, async || {
             let log = node.log();
-            (log.matches(" ERROR ").count() == log.matches(" over: ").count()).then_some(())
+            (log.matches(" ERROR ").count() == log.matches(" alarm cleared: ").count()).then_some(())
         })
         .await;
     }

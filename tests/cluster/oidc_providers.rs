@@ -78,7 +78,7 @@ async fn token_without_key_id_is_verified_against_all_keys() {
     }
     let other = signers[1].sign_without_key_id(&with(&claims, "aud", "other"));
     let (status, text) = read(&guarded, &other, &path).await;
-    assert!(status == 403 && text.contains("another audience"), "{status} {text}");
+    assert!(status == 403 && text.contains("wrong audience"), "{status} {text}");
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn group_name_matches_only_top_level_keycloak_path() {
         (&keycloak, "/shop", 200, "x"),
         (&keycloak, "/eu/ops", 200, "x"),
         (&keycloak, "/eu/shop", 403, "match the full path"),
-        (&keycloak, "/shop/interns", 403, "no issuer's entry fits"),
+        (&keycloak, "/shop/interns", 403, "no role mapping matches"),
         (&other, "/shop", 403, "match the full path"),
     ] {
         let token = signer.sign(&with(&issuer.claims(), "groups", json!(["/all", group])));

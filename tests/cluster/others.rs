@@ -222,7 +222,7 @@ async fn is_not_checked(guarded: &Guarded, mock: Silent) {
     let path = format!("{path}&port={port}");
     assert_eq!(guarded.ask("nacos", "POST", &path).await.1, "ok");
     let node = &guarded.cluster.nodes()[0];
-    let is_it = |line: &str| line.contains("not checked") && line.contains(&format!("port={port}"));
+    let is_it = |line: &str| line.contains("health check skipped") && line.contains(&format!("port={port}"));
     wait_until("a line in the log", READY, async || node.log().lines().any(is_it).then_some(()))
         .await;
     is_untouched(&mock);

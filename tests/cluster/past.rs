@@ -300,8 +300,8 @@ async fn a_damaged_old_content_is_told_and_comes_back_with_a_restart() {
     let list = "/nacos/v3/admin/cs/history/list?dataId=past&groupName=G";
     let answer = all.client(0).get_path(list).await.unwrap();
     assert_eq!(answer.status, 500, "{answer:?}");
-    assert!(answer.text().contains("ask another one"), "{answer:?}");
-    assert!(all.nodes()[0].log().contains("history record 2 is damaged"));
+    assert!(answer.text().contains("try another node"), "{answer:?}");
+    assert!(all.nodes()[0].log().contains("history entry 2 is corrupt"));
 
     all.node(0).kill();
     all.node(0).start();

@@ -144,7 +144,7 @@ async fn what_is_not_there_is_not_said_to_be_taken_away() {
         &["role", "revoke", "developer", "none:*:*", "rw"],
     ] {
         let done = operate(&guarded.cluster, words).await;
-        assert!(!done.success && done.err.contains("no such thing"), "{words:?}: {done:?}");
+        assert!(!done.success && done.err.contains(" not found"), "{words:?}: {done:?}");
     }
     run(&guarded.cluster, &["role", "revoke", "developer", "dev:*:*", "rw"]).await;
 }
@@ -202,5 +202,5 @@ async fn an_administrator_logs_in_on_the_command_line() {
     };
     assert!(list(PASSWORD).await.done().contains("nacos"));
     let refused = list("wrong").await.refused();
-    assert!(refused.contains("nacos is not let in: User not found!"), "{refused}");
+    assert!(refused.contains("user \"nacos\": incorrect user name or password"), "{refused}");
 }

@@ -57,7 +57,7 @@ async fn another_secret_is_told_at_both_ends_once() {
     all.start_all();
     let names = [all.nodes()[0].peer(), all.nodes()[2].peer()];
     for (at, other) in [(0, &names[1]), (2, &names[0])] {
-        let line = format!("{other} has another cluster secret than this node, or none: give");
+        let line = format!("cluster secret mismatch: {other} has a different cluster secret or none");
         wait_until("a line in the log", READY, async || {
             all.nodes()[at].log().contains(&line).then_some(())
         })
@@ -67,14 +67,14 @@ async fn another_secret_is_told_at_both_ends_once() {
     all.node(2).set_flag("--cluster-secret-file", &secret("right"));
     all.node(2).start();
     all.ready().await;
-    let over = format!("over: {} has another cluster secret", names[1]);
+    let over = format!("alarm cleared: cluster secret mismatch: {} has", names[1]);
     wait_until("the alarm to clear", READY, async || {
         all.nodes()[0].log().contains(&over).then_some(())
     })
     .await;
     let log = all.nodes()[0].log();
     assert_eq!(
-        log.matches(&format!(" {} has another cluster secret", names[1])).count(),
+        log.matches(&format!(" {} has a different cluster secret", names[1])).count(),
         2,
         "{log}"
     );
@@ -144,6 +144,6 @@ async fn the_secret_is_changed_node_by_node_under_load() {
     all.agree().await;
     history.check(all.client(0)).await;
     for node in all.nodes() {
-        assert!(!node.log().contains("another cluster secret"), "{}", node.log());
+        assert!(!node.log().contains("cluster secret mismatch"), "{}", node.log());
     }
 }

@@ -72,7 +72,7 @@ async fn what_cannot_work_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("key");
     for (text, why) in
-        [("VGhpc0lzTXlDdXN0b21TZWNyZXRLZXkwMTIzNDU2Nzg=", "anybody"), ("c2hvcnQ=", "32 or more")]
+        [("VGhpc0lzTXlDdXN0b21TZWNyZXRLZXkwMTIzNDU2Nzg=", "publicly known"), ("c2hvcnQ=", "at least 32")]
     {
         std::fs::write(&key, text).unwrap();
         check(&["--token-key-file", key.to_str().unwrap()], &["--token-key-file", why]).await;
@@ -165,7 +165,7 @@ fn port(value: &serde_json::Value) -> u16 {
 async fn a_mistyped_log_level_is_told_by_a_node_that_serves() {
     let cluster = Cluster::alone(&Options::default().with("--log", "warning")).await;
     let log = cluster.nodes()[0].log();
-    assert!(log.contains(r#"log = "warning" names no level"#) && log.contains(" INFO "), "{log}");
+    assert!(log.contains("has no valid level") && log.contains(r#"log="warning""#) && log.contains(" INFO "), "{log}");
 }
 
 #[tokio::test]

@@ -162,7 +162,7 @@ async fn where_tls_is_required_plain_connections_are_of_this_machine_alone() {
     let all = Cluster::alone(&with_certificate().with("--tls", "required")).await;
     let (http, grpc) = (all.client(0).address(), all.nodes()[0].grpc());
     let answer = ask(plain_from_elsewhere(http).await, HEALTH).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 400 ") && answer.ends_with("https:// alone;"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 400 ") && answer.ends_with("this port requires HTTPS;"), "{answer}");
     let mut stream = plain_from_elsewhere(grpc).await;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
@@ -213,7 +213,7 @@ async fn a_new_certificate_counts_without_a_restart_and_a_broken_one_does_not() 
     assert!(old.connect(http).await.is_ok());
     std::fs::write(&file, "-----BEGIN").unwrap();
     wait_until("a line in the log", READY, async || {
-        all.nodes()[0].log().contains("the certificate from before is used on").then_some(())
+        all.nodes()[0].log().contains("cannot reload TLS certificates").then_some(())
     })
     .await;
     assert!(old.connect(http).await.is_ok());

@@ -124,8 +124,8 @@ async fn apply_waits_only_once_for_unresponsive_node() {
     let folder = home.path().to_str().unwrap();
     let words = ["apply", "-f", folder, "--dry-run", "--server", &server];
     let plan = quorate_with(&words, &[], "").await.done();
-    assert!(plan.contains("+ dev/G/a, to which 1 client listens\n"), "{plan}");
-    assert!(plan.contains("+ dev/G/b\n") && plan.contains("a node does not answer"), "{plan}");
+    assert!(plan.contains("+ dev/G/a (1 listener)\n"), "{plan}");
+    assert!(plan.contains("+ dev/G/b\n") && plan.contains("a node is unreachable"), "{plan}");
     assert_eq!(questions.load(Ordering::Relaxed), 1);
 }
 
@@ -175,7 +175,7 @@ async fn apply_and_import_sync_a_directory() {
     assert!(plan.contains("+url=a") && plan.contains("2 changes would be made"), "{plan}");
     assert_eq!(person.types("config ls").await.lines().count(), 1, "nothing was written");
     person.types("apply -f ~/tree").await;
-    assert_eq!(person.types("apply -f ~/tree --prune").await, "all is as the folder has it\n");
+    assert_eq!(person.types("apply -f ~/tree --prune").await, "no changes\n");
 
     let other = "config publish dev/orders/other.txt";
     person.type_with(other, &[], "x").await.done();
@@ -205,7 +205,7 @@ async fn apply_and_import_sync_a_directory() {
     person.saves("wrong/dev/orders/a b.txt", b"1");
     let refused = person.type_with("apply -f ~/wrong", &[], "").await.refused();
     assert!(
-        refused.contains("dev/orders/a b.txt") && refused.contains("Valid characters:"),
+        refused.contains("dev/orders/a b.txt") && refused.contains("use only letters"),
         "{refused}"
     );
     person.saves("wrong/dev/orders/a b.txt", b"");
@@ -216,15 +216,15 @@ async fn apply_and_import_sync_a_directory() {
     for line in ["apply -f ~/broken --dry-run", "config import ~/broken --dry-run"] {
         let dry = person.type_with(line, &[], "").await;
         assert_eq!(dry.code, Some(1), "{dry:?}");
-        assert!(dry.out.contains("would be refused:\n  dev/orders/a.json: "), "{dry:?}");
+        assert!(dry.out.contains("the server would reject:\n  dev/orders/a.json: "), "{dry:?}");
     }
     let chosen = person.types("apply -f ~/broken -n prod").await;
-    assert!(chosen.contains("+ prod/orders/a.txt") && chosen.contains("1 changes"), "{chosen}");
+    assert!(chosen.contains("+ prod/orders/a.txt") && chosen.contains("made 1 change "), "{chosen}");
     let other = person.type_with("apply -f ~/broken -n staging", &[], "").await.refused();
-    assert!(other.contains("nothing for the namespace staging"), "{other}");
+    assert!(other.contains("no directory for the namespace staging"), "{other}");
     fs::create_dir(person.home.path().join("empty")).unwrap();
     let refused = person.type_with("apply -f ~/empty --prune", &[], "").await.refused();
-    assert!(refused.contains("empty: it is empty"), "{refused}");
+    assert!(refused.contains("empty contains no configuration files"), "{refused}");
 }
 
 #[tokio::test]

@@ -57,17 +57,17 @@ async fn likely_typos_in_names_cause_warnings() {
         ("role grant other public:*:* r", true, ""),
         ("token add dev --expires 90d", true, ""),
         ("role bind raeder one", true, "role raeder has no permissions"),
-        ("role bind role_admin one", true, "role role_admin is not role ROLE_ADMIN"),
-        ("role bind Reader dev", true, "role Reader is not role reader"),
-        ("role grant Anonymous dev:*:* r", true, "role Anonymous is not role anonymous"),
-        ("role grant other Public:*:* r", true, "namespace Public is not namespace public"),
+        ("role bind role_admin one", true, "role role_admin differs from role ROLE_ADMIN"),
+        ("role bind Reader dev", true, "role Reader differs from role reader"),
+        ("role grant Anonymous dev:*:* r", true, "role Anonymous differs from role anonymous"),
+        ("role grant other Public:*:* r", true, "namespace Public differs from namespace public"),
         ("role grant other dve:*:* r", true, "warning: namespace \"dve\" does not exist"),
         ("role grant other prod:*:* r", true, ""),
         ("role grant other team-*:*:* r", true, ""),
         ("role grant other cluster/backup r", true, ""),
-        ("token add dev --role other", true, "the user has not the role other"),
+        ("token add dev --role other", true, "user dev does not have role other"),
         ("issuer add a --url ldap --claim groups=ops --role typo", true, "typo has no permissions"),
-        ("issuer add b --url ldap --claim group=ops --role other", false, "no claim group: use"),
+        ("issuer add b --url ldap --claim group=ops --role other", false, "LDAP claim \"group\"; use"),
     ] {
         let done = operate(&guarded.cluster, &line.split(' ').collect::<Vec<_>>()).await;
         assert!(done.success == is_done && done.err.contains(said), "{line}: {done:?}");

@@ -265,7 +265,7 @@ async fn a_cluster_is_upgraded_node_by_node_under_load() {
         }
         if old_level == 1 && old.contains(&all.leader().await) {
             let refused = cluster(all.client(at), &["transfer-leader"]).await.refused();
-            assert!(refused.contains("of release 0.1: upgrade it first"), "{refused}");
+            assert!(refused.contains("runs release 0.1, which cannot change the membership"), "{refused}");
         }
     }
     wait_until("the feature level of this release", READY, async || {

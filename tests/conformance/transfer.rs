@@ -219,8 +219,8 @@ async fn errors_explain_the_fix() {
     for (request, status, told) in [
         (&sent_as_data[..], 400, "--form file=@"),
         (quoted, 400, "%22"),
-        (long.as_bytes(), 414, "in the request's body"),
-        (name, 400, "Allowed are letters, digits, _ - . and :"),
+        (long.as_bytes(), 414, "in the request body"),
+        (name, 400, "Valid characters: letters, digits, _ - . and :"),
     ] {
         let answer = exchange_bytes(address, request).await;
         let text = String::from_utf8_lossy(&answer.body);
@@ -483,6 +483,6 @@ async fn malformed_condition_is_not_ignored() {
     assert_eq!(get(address, "/nacos/v1/cs/configs?dataId=a&group=G").await.status, 200);
     let refused =
         send(address, "DELETE", "/nacos/v2/cs/config", head, &format!("{parts}--B--\r\n")).await;
-    assert!(String::from_utf8_lossy(&refused.body).contains("nothing was done"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.body).contains("nothing was changed"), "{refused:?}");
     assert_eq!(get(address, "/nacos/v1/cs/configs?dataId=a&group=G").await.status, 200);
 }

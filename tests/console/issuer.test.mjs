@@ -152,7 +152,7 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
     [() => ({}), "nonce"],
     [(now) => ({ nonce, exp: now - 100 }), "expired"],
     [() => ({ nonce, iss: "https://issuer.example" }), "unknown issuer"],
-    [() => ({ nonce, groups: ["all"] }), "no issuer's entry fits"],
+    [() => ({ nonce, groups: ["all"] }), "no role mapping matches"],
     [() => ({ nonce, sub: "" }), "sub"],
   ];
   for (const [said, why] of claims) {
@@ -166,7 +166,7 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
     ["none", "not signed with"],
     ["HS256", "not signed with"],
     ["impostor", "signature"],
-    ["strange", "key is none of its issuer"],
+    ["strange", "signing key not found"],
   ]) {
     mock.signer = signer;
     const { status, message } = await end();
@@ -174,7 +174,7 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
   }
   mock.signer = "known";
   assert.match((await end({ state: "another" })).message, /state/);
-  assert.match((await end({ iss: "https://issuer.example" })).message, /another issuer/);
+  assert.match((await end({ iss: "https://issuer.example" })).message, /different issuer/);
   const foreign = await send("begin", { issuer: "good" }, "http://elsewhere.example");
   assert.deepEqual([foreign.status, foreign.address], [403, undefined]);
 
@@ -226,7 +226,7 @@ test("nobody is kept out for want of a name, and many who come at once wait", as
   assert.equal((await end()).username, "plain 7");
   mock.faults = { "plain/userinfo": (response) => response.end(`{"sub":"8","name":"eve"}`) };
   const other = await end();
-  assert.ok(other.status === 403 && other.message.includes("somebody else"), other.message);
+  assert.ok(other.status === 403 && other.message.includes("different subjects"), other.message);
   mock.faults = { "plain/userinfo": (response) => response.end(`{"sub":"7","name":"ada"}`) };
   const crowd = await Promise.all(Array.from({ length: 40 }, () => end()));
   assert.deepEqual([...new Set(crowd.map((it) => it.username))], ["plain ada (7)"]);
@@ -234,5 +234,5 @@ test("nobody is kept out for want of a name, and many who come at once wait", as
   mock.faults = { "plain/token": (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`) };
   for (let guess = 0; guess < 10; guess++) assert.equal((await end(`guess-${guess}`)).status, 502);
   const refused = await end("one more");
-  assert.ok(refused.status === 403 && refused.message.includes("too many wrong codes"), refused.message);
+  assert.ok(refused.status === 403 && refused.message.includes("too many invalid authorization codes"), refused.message);
 });

@@ -78,7 +78,8 @@ pub(crate) fn without_settings(command: &mut Command) -> &mut Command {
             command.env_remove(name);
         }
     }
-    command
+    // The profiles and saved logins of the user who runs the tests must not apply.
+    command.env("XDG_CONFIG_HOME", "/nonexistent")
 }
 
 /// A node that may be running or stopped.

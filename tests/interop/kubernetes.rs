@@ -211,7 +211,7 @@ async fn service_account_token_authenticates_with_kube_apiserver_as_issuer() {
     assert_eq!(call("GET", &token, "shop").await, (200, "x".to_owned()));
     assert_eq!(call("GET", &token, "billing").await.0, 403);
     for (account, audience, message) in
-        [("other", "quorate", "no issuer"), ("orders", "vault", "another audience")]
+        [("other", "quorate", "no role mapping"), ("orders", "vault", "wrong audience")]
     {
         let (status, text) = call("GET", &kubernetes.token(account, audience).await, "shop").await;
         assert!(status == 403 && text.contains(message), "{account} {audience}: {status} {text}");

@@ -191,7 +191,7 @@ mod tests {
     fn status_shows_lag_and_learner_state() {
         let shown = status(&json!({"lastIndex": 9, "members": [
             {"id": "a", "peer": "p:1", "role": "learner", "isReachable": true,
-             "matchingIndex": 7, "waits": "votes once it has caught up"},
+             "matchingIndex": 7, "waits": "becomes a voter after catching up"},
         ]}));
         assert!(shown.contains("learner  yes        7    2"), "{shown}");
         assert!(shown.contains("learner a: votes once"), "{shown}");

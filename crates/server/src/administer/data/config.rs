@@ -78,11 +78,6 @@ impl Live {
         has_key && self.md5() != shown
     }
 
-    /// Returns a numeric field, or 0 if it is missing.
-    pub(in crate::administer) fn number(&self, key: &str) -> u64 {
-        self.0[key].as_u64().unwrap_or_default()
-    }
-
     /// Returns the content, or `None` if the configuration does not exist.
     pub(in crate::administer) fn content(&self) -> Option<&str> {
         self.text("content")

@@ -1,7 +1,7 @@
 //! Timestamps and revisions used by apply.
 //!
 //! A leader's timestamp has two parts, because a wall clock can be wrong and later corrected
-//! (`docs/decisions/two-times.md`). Wall-clock time is for display, and monotonic cluster time is
+//! (`docs/decisions/cluster-time.md`). Wall-clock time is for display, and monotonic cluster time is
 //! for expiry.
 
 use std::fmt;

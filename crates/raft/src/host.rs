@@ -1,6 +1,6 @@
 //! The node's interface to tasks, threads, network, disk and randomness. In production, each call
 //! goes to the operating system after one `Option` check. A simulation can replace it, so that one
-//! seed determines the whole run (docs/decisions/simulation-seams.md).
+//! seed determines the whole run (docs/decisions/deterministic-simulation.md).
 //!
 //! The wall clock is passed in the node's settings instead, and a simulation pauses tokio's timers
 //! itself.

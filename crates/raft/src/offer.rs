@@ -1,6 +1,6 @@
 //! Batches the leader's proposals before submitting them to Raft. Proposals that arrive while a
 //! batch is in flight form the next one, so that one fsync per disk and one message per follower
-//! serve many writes (`docs/decisions/writes-in-rounds.md`).
+//! serve many writes (`docs/decisions/write-batching.md`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -426,7 +426,9 @@ fn the_mutants_fit_the_code() {
 #[test]
 fn decisions_have_context_decision_and_consequence() {
     let mut findings = Vec::new();
-    for file in files().into_iter().filter(|file| file.path.starts_with("docs/decisions/")) {
+    let is_record =
+        |path: &str| path.starts_with("docs/decisions/") && !path.ends_with("README.md");
+    for file in files().into_iter().filter(|file| is_record(&file.path)) {
         let headings: Vec<_> = file.text.lines().filter(|line| line.starts_with("## ")).collect();
         if headings != ["## Context", "## Decision", "## Consequence"] {
             findings.push(format!("{}: {headings:?}", file.path));

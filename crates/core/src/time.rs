@@ -1,8 +1,8 @@
 //! Timestamps and revisions used by apply.
 //!
 //! A leader's timestamp has two parts, because a wall clock can be wrong and later corrected
-//! (`docs/decisions/cluster-time.md`). Wall-clock time is for display, and monotonic cluster time is
-//! for expiry.
+//! (`docs/decisions/cluster-time.md`). Wall-clock time is for display, and monotonic cluster time
+//! is for expiry.
 
 use std::fmt;
 use std::sync::Arc;

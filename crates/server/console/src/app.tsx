@@ -3,30 +3,30 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { textOf } from "./api/call.ts";
-import { followServer, isFollowing } from "./api/news.ts";
+import { textOf } from "./api/client.ts";
+import { followServer, isFollowing } from "./api/events.ts";
 import { begin } from "./api/server.ts";
-import { AccessPage } from "./pages/access.tsx";
-import { Account } from "./pages/account.tsx";
-import { ChangesPage } from "./pages/changes.tsx";
-import { ClusterPage } from "./pages/cluster.tsx";
-import { ComparePage } from "./pages/compare.tsx";
-import { ConfigPage } from "./pages/config.tsx";
-import { ConfigsPage } from "./pages/configs.tsx";
-import { Login } from "./pages/login.tsx";
-import { NamespacesPage } from "./pages/namespaces.tsx";
-import { NewPage } from "./pages/new.tsx";
+import { AccessPage } from "./pages/access/access.tsx";
+import { Account } from "./pages/access/account.tsx";
+import { ChangesPage } from "./pages/config/changes.tsx";
+import { ClusterPage } from "./pages/cluster/cluster.tsx";
+import { ComparePage } from "./pages/config/compare.tsx";
+import { ConfigPage } from "./pages/config/detail.tsx";
+import { ConfigsPage } from "./pages/config/list.tsx";
+import { Login } from "./pages/access/login.tsx";
+import { NamespacesPage } from "./pages/cluster/namespaces.tsx";
+import { NewPage } from "./pages/config/create.tsx";
 import { SearchPage } from "./pages/search.tsx";
-import { ServicePage } from "./pages/service.tsx";
-import { ServicesPage } from "./pages/services.tsx";
+import { ServicePage } from "./pages/naming/detail.tsx";
+import { ServicesPage } from "./pages/naming/list.tsx";
 import { drafts } from "./drafts.ts";
-import { Told } from "./parts/field.tsx";
-import { Icon } from "./parts/icon.tsx";
-import { Notices } from "./parts/state.tsx";
-import { Switcher } from "./parts/switcher.tsx";
-import { asked, go, href, namespace, page, type PageName } from "./place.ts";
+import { Told } from "./components/field.tsx";
+import { Icon } from "./components/icon.tsx";
+import { Notices } from "./components/load_state.tsx";
+import { Switcher } from "./components/namespace_switcher.tsx";
+import { asked, go, href, namespace, page, type PageName } from "./router.ts";
 import { stage, user } from "./session.ts";
-import { language, say } from "./words.ts";
+import { language, say } from "./i18n.ts";
 
 const TABS = [
   { to: "configs", name: "configurations", has: ["configs", "config", "new"] },

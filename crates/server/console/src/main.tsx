@@ -3,13 +3,13 @@
 import { render } from "preact";
 
 import { App } from "./app.tsx";
-import { followLinks } from "./place.ts";
+import { followLinks } from "./router.ts";
 import "./styles/base.css";
-import "./styles/parts.css";
+import "./styles/components.css";
 import "./styles/frame.css";
 import "./styles/lists.css";
-import "./styles/one.css";
-import "./styles/narrow.css";
+import "./styles/detail.css";
+import "./styles/responsive.css";
 
 document.addEventListener("click", followLinks);
 const place = document.getElementById("app");

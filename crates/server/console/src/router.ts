@@ -3,7 +3,7 @@
 import { computed, effect, signal } from "@preact/signals";
 
 // Before the address is looked at.
-import "./returned.ts";
+import "./oidc_callback.ts";
 
 export const PAGES = [
   "configs",

@@ -3,7 +3,7 @@
 import { signal } from "@preact/signals";
 
 import { dropDrafts } from "./drafts.ts";
-import { pick } from "./picks.ts";
+import { pick } from "./selection.ts";
 
 export type Stage =
   /** It is not known yet whether the server wants a login. */

@@ -1,6 +1,6 @@
 // Users, roles and what they may do.
 
-import { ask } from "./call.ts";
+import { ask } from "./client.ts";
 
 const PATH = "/quorate/v1/access";
 

@@ -1,6 +1,6 @@
 // Configurations as a ZIP archive: made and read by the server, and looked into here before they are imported.
 
-import { call, load } from "./call.ts";
+import { call, load } from "./client.ts";
 import type { Row } from "./configs.ts";
 
 const PATH = "/v3/console/cs/config";

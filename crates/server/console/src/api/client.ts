@@ -1,8 +1,8 @@
 // One request to the server: how parameters are sent, who asks, and what went wrong.
 
 import { bearer, stage, untilLoggedIn, user } from "../session.ts";
-import { say } from "../words.ts";
-import { refusal } from "./refusal.ts";
+import { say } from "../i18n.ts";
+import { refusal } from "./forbidden.ts";
 
 type Value = string | number | boolean | undefined;
 

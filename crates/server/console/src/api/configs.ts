@@ -1,6 +1,6 @@
 // Configurations: found, read, published, removed, and who listens to them.
 
-import { ask, call } from "./call.ts";
+import { ask, call } from "./client.ts";
 
 export interface Key {
   namespace: string;

@@ -3,7 +3,7 @@
 
 import { signal } from "@preact/signals";
 
-import { ask, Trouble } from "./call.ts";
+import { ask, Trouble } from "./client.ts";
 
 export interface News {
   configs: { namespace: string; group: string; dataId: string }[];

@@ -1,7 +1,7 @@
 // Why something is forbidden: the right that is missing, in the words in which one grants it.
 
 import { stage } from "../session.ts";
-import { say } from "../words.ts";
+import { say } from "../i18n.ts";
 
 type Said = Record<string, unknown>;
 

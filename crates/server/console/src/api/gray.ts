@@ -1,6 +1,6 @@
 // A release that some clients are given before all others.
 
-import { call } from "./call.ts";
+import { call } from "./client.ts";
 import type { Key, Wanted } from "./configs.ts";
 
 export interface Gray {

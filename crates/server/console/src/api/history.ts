@@ -1,6 +1,6 @@
 // What was written: of one configuration, or of all.
 
-import { ask, call, isAbsent } from "./call.ts";
+import { ask, call, isAbsent } from "./client.ts";
 import type { Key, Wanted } from "./configs.ts";
 
 export type Operation =

@@ -1,8 +1,8 @@
 // Logging in at an issuer: the browser goes there and comes back with a code, which the server changes for a token.
 
 import { enter } from "../session.ts";
-import { type Returned, returnTo } from "../returned.ts";
-import { ask } from "./call.ts";
+import { type Returned, returnTo } from "../oidc_callback.ts";
+import { ask } from "./client.ts";
 
 const PATH = "/quorate/v1/login";
 

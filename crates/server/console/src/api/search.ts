@@ -1,6 +1,6 @@
 // A text that is looked for in data ids and contents.
 
-import { ask } from "./call.ts";
+import { ask } from "./client.ts";
 import type { Batch } from "./history.ts";
 
 export interface Match {

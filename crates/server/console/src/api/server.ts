@@ -1,7 +1,7 @@
 // The server itself: logging in, its nodes, namespaces.
 
 import { enter, stage } from "../session.ts";
-import { ask, call } from "./call.ts";
+import { ask, call } from "./client.ts";
 
 /** Finds out whether one has to log in. */
 export async function begin(): Promise<void> {

@@ -1,6 +1,6 @@
 // Services, their instances and who subscribed to them.
 
-import { ask } from "./call.ts";
+import { ask } from "./client.ts";
 import { type Found, MOST } from "./configs.ts";
 
 export interface ServiceKey {

@@ -5,8 +5,8 @@ import { useEffect, useRef, useState } from "preact/hooks";
 
 import type { Open } from "../editor/editor.ts";
 import { isNarrow } from "../preferences.ts";
-import { language, say } from "../words.ts";
-import { useMistake } from "./mistake.ts";
+import { language, say } from "../i18n.ts";
+import { useMistake } from "../editor/validate.ts";
 
 type Editor = typeof import("../editor/editor.ts");
 

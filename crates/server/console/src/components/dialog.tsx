@@ -3,8 +3,8 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
-import { textOf } from "../api/call.ts";
-import { say } from "../words.ts";
+import { textOf } from "../api/client.ts";
+import { say } from "../i18n.ts";
 import { Icon } from "./icon.tsx";
 
 interface DialogProps {

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { asked, refine } from "../place.ts";
+import { asked, refine } from "../router.ts";
 import { Icon } from "./icon.tsx";
 
 /** Who types fast asks once. */

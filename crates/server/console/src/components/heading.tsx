@@ -2,8 +2,8 @@
 
 import type { ComponentChildren, JSX } from "preact";
 
-import { asked, back, href, type PageName, page } from "../place.ts";
-import { say, type Word } from "../words.ts";
+import { asked, back, href, type PageName, page } from "../router.ts";
+import { say, type Word } from "../i18n.ts";
 import { Icon } from "./icon.tsx";
 
 interface HeadingProps {

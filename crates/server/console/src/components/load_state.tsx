@@ -3,9 +3,9 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 
-import { textOf } from "../api/call.ts";
-import { say } from "../words.ts";
-import type { Answer } from "./answer.ts";
+import { textOf } from "../api/client.ts";
+import { say } from "../i18n.ts";
+import type { Answer } from "../hooks/query.ts";
 import { Icon } from "./icon.tsx";
 
 /** What was asked for, once it is there. */

@@ -6,9 +6,9 @@ import { useEffect, useState } from "preact/hooks";
 
 import { type Namespace, namespaces } from "../api/server.ts";
 import { draftKey, drafts, newDraftKey } from "../drafts.ts";
-import { asked, DEFAULT_GROUP, go, href, namespace, page } from "../place.ts";
-import { say } from "../words.ts";
-import { useNews } from "./answer.ts";
+import { asked, DEFAULT_GROUP, go, href, namespace, page } from "../router.ts";
+import { say } from "../i18n.ts";
+import { useNews } from "../hooks/query.ts";
 import { Asked } from "./dialog.tsx";
 
 export const known = signal<Namespace[]>([]);

@@ -3,12 +3,12 @@
 import type { ComponentChildren, JSX, TargetedKeyboardEvent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { textOf } from "../api/call.ts";
+import { textOf } from "../api/client.ts";
 import type { Found } from "../api/configs.ts";
 import { isNarrow } from "../preferences.ts";
-import { say } from "../words.ts";
+import { say } from "../i18n.ts";
 import { Told } from "./field.tsx";
-import { Shown } from "./state.tsx";
+import { Shown } from "./load_state.tsx";
 
 const PAGE = 100;
 const HEIGHT = 34;

@@ -18,9 +18,9 @@ import {
   lineNumbers,
 } from "@codemirror/view";
 
-import { lineEnds } from "../lines.ts";
+import { lineEnds } from "../line_endings.ts";
 import { languageOf } from "./languages.ts";
-import { chinese, colours } from "./looks.ts";
+import { chinese, colours } from "./theme.ts";
 
 /** What is open. */
 export interface Open {

@@ -4,8 +4,8 @@ import { useEffect, useRef, useState } from "preact/hooks";
 
 import type { Key } from "../api/configs.ts";
 import type { Batch } from "../api/history.ts";
-import { follow, type News } from "../api/news.ts";
-import { complain } from "./state.tsx";
+import { follow, type News } from "../api/events.ts";
+import { complain } from "../components/load_state.tsx";
 
 export interface Answer<T> {
   /** The newest that came; it stays while the next is on its way, and when that fails. */

@@ -4,13 +4,13 @@ import type { JSX } from "preact";
 
 import { LINES, type Match, search } from "../api/search.ts";
 import { findServices, type ServiceRow } from "../api/services.ts";
-import { useAnswer, useBatches } from "../parts/answer.ts";
-import { Told } from "../parts/field.tsx";
-import { Filters } from "../parts/filters.tsx";
-import { Shown } from "../parts/state.tsx";
-import { hue } from "../parts/switcher.tsx";
-import { asked, href, namespace, refine } from "../place.ts";
-import { say } from "../words.ts";
+import { useAnswer, useBatches } from "../hooks/query.ts";
+import { Told } from "../components/field.tsx";
+import { Filters } from "../components/filters.tsx";
+import { Shown } from "../components/load_state.tsx";
+import { hue } from "../components/namespace_switcher.tsx";
+import { asked, href, namespace, refine } from "../router.ts";
+import { say } from "../i18n.ts";
 
 const SERVICES = 20;
 

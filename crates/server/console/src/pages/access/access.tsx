@@ -3,17 +3,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Access, access, changeAccess, type Issuer, type Permission, type User } from "../api/access.ts";
-import { useAnswer, useNews, useTurns } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { Shown } from "../parts/state.tsx";
-import { user as me } from "../session.ts";
-import { say } from "../words.ts";
-import { Tags } from "./configs.tsx";
-import { Grant, NewUser, Password, Roles } from "./grant.tsx";
+import { type Access, access, changeAccess, type Issuer, type Permission, type User } from "../../api/access.ts";
+import { useAnswer, useNews, useTurns } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { user as me } from "../../session.ts";
+import { say } from "../../i18n.ts";
+import { Tags } from "../config/list.tsx";
+import { Grant, NewUser, Password, Roles } from "./dialogs.tsx";
 import { Issuers, NewIssuer } from "./issuers.tsx";
-import { Permitted, Rights } from "./rights.tsx";
+import { Permitted, Rights } from "./permissions.tsx";
 
 type Opened =
   | { what: "user" }

@@ -3,17 +3,17 @@
 import type { JSX, TargetedFocusEvent } from "preact";
 import { useState } from "preact/hooks";
 
-import { changePassword } from "../api/server.ts";
-import { drafts } from "../drafts.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Field } from "../parts/field.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { tell } from "../parts/state.tsx";
-import { called, isOfIssuer } from "../people.ts";
-import { isDark, switchTheme } from "../preferences.ts";
-import { leave, stage, user } from "../session.ts";
-import { language, say, speak } from "../words.ts";
-import { MyRights } from "./rights.tsx";
+import { changePassword } from "../../api/server.ts";
+import { drafts } from "../../drafts.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { tell } from "../../components/load_state.tsx";
+import { called, isOfIssuer } from "../../display_name.ts";
+import { isDark, switchTheme } from "../../preferences.ts";
+import { leave, stage, user } from "../../session.ts";
+import { language, say, speak } from "../../i18n.ts";
+import { MyRights } from "./permissions.tsx";
 
 export function Looks(): JSX.Element {
   const other = language.value === "zh" ? "en" : "zh";

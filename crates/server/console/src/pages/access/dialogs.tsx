@@ -3,13 +3,13 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { changeAccess, type Role, type User } from "../api/access.ts";
-import { logIn } from "../api/server.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Choice, Field } from "../parts/field.tsx";
-import { user as me } from "../session.ts";
-import { say } from "../words.ts";
-import { actionNamed } from "./rights.tsx";
+import { changeAccess, type Role, type User } from "../../api/access.ts";
+import { logIn } from "../../api/server.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Choice, Field } from "../../components/field.tsx";
+import { user as me } from "../../session.ts";
+import { say } from "../../i18n.ts";
+import { actionNamed } from "./permissions.tsx";
 
 interface Ends {
   onDone: () => void;

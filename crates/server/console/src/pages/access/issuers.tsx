@@ -3,14 +3,14 @@
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
-import { type Access, changeAccess, type Issuer } from "../api/access.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Field } from "../parts/field.tsx";
-import { pairsIn } from "../pairs.ts";
-import { returnAddresses } from "../returned.ts";
-import { say } from "../words.ts";
-import { Tags } from "./configs.tsx";
-import { ChosenRoles } from "./grant.tsx";
+import { type Access, changeAccess, type Issuer } from "../../api/access.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { pairsIn } from "../../key_values.ts";
+import { returnAddresses } from "../../oidc_callback.ts";
+import { say } from "../../i18n.ts";
+import { Tags } from "../config/list.tsx";
+import { ChosenRoles } from "./dialogs.tsx";
 
 interface IssuersProps {
   of: Issuer[];

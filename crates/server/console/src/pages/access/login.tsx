@@ -3,16 +3,16 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { Trouble, textOf } from "../api/call.ts";
-import { goTo, issuers, logInReturned } from "../api/issuers.ts";
-import { logIn } from "../api/server.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Dialog } from "../parts/dialog.tsx";
-import { Field } from "../parts/field.tsx";
-import { isOfIssuer } from "../people.ts";
-import { takeReturned } from "../returned.ts";
-import { user } from "../session.ts";
-import { say } from "../words.ts";
+import { Trouble, textOf } from "../../api/client.ts";
+import { goTo, issuers, logInReturned } from "../../api/issuers.ts";
+import { logIn } from "../../api/server.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Dialog } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { isOfIssuer } from "../../display_name.ts";
+import { takeReturned } from "../../oidc_callback.ts";
+import { user } from "../../session.ts";
+import { say } from "../../i18n.ts";
 import { Looks } from "./account.tsx";
 
 function Issuers({ isBusy, onGo }: { isBusy: boolean; onGo: (issuer: string) => void }): JSX.Element | null {

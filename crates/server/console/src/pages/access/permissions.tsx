@@ -2,13 +2,13 @@
 
 import type { JSX } from "preact";
 
-import type { Permission, Role, User } from "../api/access.ts";
-import { type Me, me, type One } from "../api/server.ts";
-import { type Answer, useAnswer, useNews } from "../parts/answer.ts";
-import { Dialog } from "../parts/dialog.tsx";
-import { Shown } from "../parts/state.tsx";
-import { called } from "../people.ts";
-import { listed, say } from "../words.ts";
+import type { Permission, Role, User } from "../../api/access.ts";
+import { type Me, me, type One } from "../../api/server.ts";
+import { type Answer, useAnswer, useNews } from "../../hooks/query.ts";
+import { Dialog } from "../../components/dialog.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { called } from "../../display_name.ts";
+import { listed, say } from "../../i18n.ts";
 
 /** What one may do oneself, anew as soon as that changes. */
 export function useRights(of?: One): Answer<Me> {

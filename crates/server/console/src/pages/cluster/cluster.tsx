@@ -3,13 +3,13 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { lacks } from "../api/refusal.ts";
-import { type Cluster, cluster, connections, counts, handOver, type Node } from "../api/server.ts";
-import { useAnswer, useEvery } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Shown, tell } from "../parts/state.tsx";
-import { count, say, type Word } from "../words.ts";
-import { useRights } from "./rights.tsx";
+import { lacks } from "../../api/forbidden.ts";
+import { type Cluster, cluster, connections, counts, handOver, type Node } from "../../api/server.ts";
+import { useAnswer, useEvery } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Shown, tell } from "../../components/load_state.tsx";
+import { count, say, type Word } from "../../i18n.ts";
+import { useRights } from "../access/permissions.tsx";
 
 const EVERY_MS = 2000;
 /** All there is has to be looked at for it. */

@@ -3,22 +3,22 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../api/call.ts";
-import { change, find, findAll, MOST } from "../api/configs.ts";
-import { endGray } from "../api/gray.ts";
-import { lacks } from "../api/refusal.ts";
-import { createNamespace, editNamespace, type Namespace, namespaces, removeNamespace } from "../api/server.ts";
-import { findServices } from "../api/services.ts";
-import { useAnswer, useNews } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Field } from "../parts/field.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { Shown } from "../parts/state.tsx";
-import { hue, refreshNamespaces } from "../parts/switcher.tsx";
-import { nameOf } from "../picks.ts";
-import { go, href, namespace, PUBLIC } from "../place.ts";
-import { count, say } from "../words.ts";
-import { useRights } from "./rights.tsx";
+import { isConflict } from "../../api/client.ts";
+import { change, find, findAll, MOST } from "../../api/configs.ts";
+import { endGray } from "../../api/gray.ts";
+import { lacks } from "../../api/forbidden.ts";
+import { createNamespace, editNamespace, type Namespace, namespaces, removeNamespace } from "../../api/server.ts";
+import { findServices } from "../../api/services.ts";
+import { useAnswer, useNews } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { hue, refreshNamespaces } from "../../components/namespace_switcher.tsx";
+import { nameOf } from "../../selection.ts";
+import { go, href, namespace, PUBLIC } from "../../router.ts";
+import { count, say } from "../../i18n.ts";
+import { useRights } from "../access/permissions.tsx";
 
 interface FormProps {
   /** `undefined` for one that is made. */

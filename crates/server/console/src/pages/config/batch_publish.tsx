@@ -3,19 +3,19 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { isConflict, textOf, Trouble } from "../api/call.ts";
-import { change, type Config, type Key, read } from "../api/configs.ts";
-import { type Draft, drafts, over, placeOf, setDraft } from "../drafts.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { Dialog } from "../parts/dialog.tsx";
-import { Shown } from "../parts/state.tsx";
-import { href } from "../place.ts";
-import { say } from "../words.ts";
-import { Differences } from "./about.tsx";
+import { isConflict, textOf, Trouble } from "../../api/client.ts";
+import { change, type Config, type Key, read } from "../../api/configs.ts";
+import { type Draft, drafts, over, placeOf, setDraft } from "../../drafts.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { Dialog } from "../../components/dialog.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { href } from "../../router.ts";
+import { say } from "../../i18n.ts";
+import { Differences } from "./metadata_diff.tsx";
 import { addressees, WillTell } from "./clients.tsx";
 import { Discard } from "./discard.tsx";
-import { tellUndoable } from "./many.tsx";
+import { tellUndoable } from "./bulk_actions.tsx";
 
 interface Open {
   draft: string;

@@ -3,20 +3,20 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { entriesOf, exported, importArchive } from "../api/archive.ts";
-import { isConflict } from "../api/call.ts";
-import { change, findAll, read, type Row, undo } from "../api/configs.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Told } from "../parts/field.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { complain, Shown, tell } from "../parts/state.tsx";
-import { known } from "../parts/switcher.tsx";
-import { md5 } from "../md5.ts";
-import { nameOf, pick, picked } from "../picks.ts";
-import { go, href, namespace } from "../place.ts";
-import { say, type Word } from "../words.ts";
-import { type Planned, Plans } from "./difference.tsx";
+import { entriesOf, exported, importArchive } from "../../api/archive.ts";
+import { isConflict } from "../../api/client.ts";
+import { change, findAll, read, type Row, undo } from "../../api/configs.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Told } from "../../components/field.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { complain, Shown, tell } from "../../components/load_state.tsx";
+import { known } from "../../components/namespace_switcher.tsx";
+import { md5 } from "../../md5.ts";
+import { nameOf, pick, picked } from "../../selection.ts";
+import { go, href, namespace } from "../../router.ts";
+import { say, type Word } from "../../i18n.ts";
+import { type Planned, Plans } from "./import_preview.tsx";
 
 /** Says what was done, beside the way back. */
 export function tellUndoable(text: string, revision: number): void {

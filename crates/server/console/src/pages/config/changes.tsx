@@ -3,21 +3,21 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../api/call.ts";
-import { read, undo } from "../api/configs.ts";
-import { type Change, changes, record } from "../api/history.ts";
-import { useAnswer, useBatches, useNews } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { Asked } from "../parts/dialog.tsx";
-import { Told } from "../parts/field.tsx";
-import { Filters } from "../parts/filters.tsx";
-import { Shown, tell } from "../parts/state.tsx";
-import { hue } from "../parts/switcher.tsx";
-import { author } from "../people.ts";
-import { asked, href, namespace, refine } from "../place.ts";
-import { day, say, time } from "../words.ts";
-import { Differences } from "./about.tsx";
-import { Drafts } from "./together.tsx";
+import { isConflict } from "../../api/client.ts";
+import { read, undo } from "../../api/configs.ts";
+import { type Change, changes, record } from "../../api/history.ts";
+import { useAnswer, useBatches, useNews } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { Asked } from "../../components/dialog.tsx";
+import { Told } from "../../components/field.tsx";
+import { Filters } from "../../components/filters.tsx";
+import { Shown, tell } from "../../components/load_state.tsx";
+import { hue } from "../../components/namespace_switcher.tsx";
+import { author } from "../../display_name.ts";
+import { asked, href, namespace, refine } from "../../router.ts";
+import { day, say, time } from "../../i18n.ts";
+import { Differences } from "./metadata_diff.tsx";
+import { Drafts } from "./batch_publish.tsx";
 
 /** What undoing it does to what is live. */
 async function effect(of: Change, signal: AbortSignal) {

@@ -2,12 +2,12 @@
 
 import type { JSX } from "preact";
 
-import { type Config, type Key, type Listener, type Listeners, listeners } from "../api/configs.ts";
-import { gray } from "../api/gray.ts";
-import { isOf, useAnswer, useEvery, useNews } from "../parts/answer.ts";
-import { Told } from "../parts/field.tsx";
-import { Shown } from "../parts/state.tsx";
-import { say } from "../words.ts";
+import { type Config, type Key, type Listener, type Listeners, listeners } from "../../api/configs.ts";
+import { gray } from "../../api/gray.ts";
+import { isOf, useAnswer, useEvery, useNews } from "../../hooks/query.ts";
+import { Told } from "../../components/field.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { say } from "../../i18n.ts";
 
 const EVERY_MS = 3000;
 /** Named where clients are counted; the others are in their list. */

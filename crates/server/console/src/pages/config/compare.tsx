@@ -3,20 +3,20 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../api/call.ts";
-import { change, findAll, MOST, read, type Row } from "../api/configs.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Told } from "../parts/field.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { Pick } from "../parts/rows.tsx";
-import { Shown } from "../parts/state.tsx";
-import { known, titleOf } from "../parts/switcher.tsx";
-import { nameOf, picked } from "../picks.ts";
-import { asked, go, href, namespace, refine } from "../place.ts";
-import { say } from "../words.ts";
-import { DRAWN, type Planned, Plans } from "./difference.tsx";
-import { tellUndoable } from "./many.tsx";
+import { isConflict } from "../../api/client.ts";
+import { change, findAll, MOST, read, type Row } from "../../api/configs.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Told } from "../../components/field.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { Pick } from "../../components/virtual_table.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { known, titleOf } from "../../components/namespace_switcher.tsx";
+import { nameOf, picked } from "../../selection.ts";
+import { asked, go, href, namespace, refine } from "../../router.ts";
+import { say } from "../../i18n.ts";
+import { DRAWN, type Planned, Plans } from "./import_preview.tsx";
+import { tellUndoable } from "./bulk_actions.tsx";
 
 interface Differing extends Planned {
   /** `undefined` where it is only in the other namespace. */

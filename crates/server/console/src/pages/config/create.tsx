@@ -3,18 +3,18 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isConflict, textOf } from "../api/call.ts";
-import { change as write, FORMATS } from "../api/configs.ts";
-import { lacks } from "../api/refusal.ts";
-import { type Draft, draftKey, drafts, newDraftKey, setDraft } from "../drafts.ts";
-import { Edited } from "../parts/code.tsx";
-import { Choice, Field } from "../parts/field.tsx";
-import { tell } from "../parts/state.tsx";
-import { asked, DEFAULT_GROUP, go, href, namespace, refine } from "../place.ts";
-import { say } from "../words.ts";
+import { isConflict, textOf } from "../../api/client.ts";
+import { change as write, FORMATS } from "../../api/configs.ts";
+import { lacks } from "../../api/forbidden.ts";
+import { type Draft, draftKey, drafts, newDraftKey, setDraft } from "../../drafts.ts";
+import { Edited } from "../../components/code.tsx";
+import { Choice, Field } from "../../components/field.tsx";
+import { tell } from "../../components/load_state.tsx";
+import { asked, DEFAULT_GROUP, go, href, namespace, refine } from "../../router.ts";
+import { say } from "../../i18n.ts";
 import { Discard } from "./discard.tsx";
-import { heard } from "./review.tsx";
-import { useRights } from "./rights.tsx";
+import { heard } from "./publish_review.tsx";
+import { useRights } from "../access/permissions.tsx";
 
 const EMPTY: Draft = {
   content: "",

@@ -3,24 +3,24 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isConflict } from "../api/call.ts";
-import { change as write, type Config, FORMATS, type Key, listeners, read } from "../api/configs.ts";
-import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../drafts.ts";
-import { isOf, useAnswer, useNews } from "../parts/answer.ts";
-import { Edited } from "../parts/code.tsx";
-import { Asked } from "../parts/dialog.tsx";
-import { Choice, Field, Told } from "../parts/field.tsx";
-import { Heading } from "../parts/heading.tsx";
-import { Shown, tell } from "../parts/state.tsx";
-import { author } from "../people.ts";
-import { asked, back, go, href, page, refine } from "../place.ts";
-import { ago, date, say } from "../words.ts";
+import { isConflict } from "../../api/client.ts";
+import { change as write, type Config, FORMATS, type Key, listeners, read } from "../../api/configs.ts";
+import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../../drafts.ts";
+import { isOf, useAnswer, useNews } from "../../hooks/query.ts";
+import { Edited } from "../../components/code.tsx";
+import { Asked } from "../../components/dialog.tsx";
+import { Choice, Field, Told } from "../../components/field.tsx";
+import { Heading } from "../../components/heading.tsx";
+import { Shown, tell } from "../../components/load_state.tsx";
+import { author } from "../../display_name.ts";
+import { asked, back, go, href, page, refine } from "../../router.ts";
+import { ago, date, say } from "../../i18n.ts";
 import { Clients, WillTell } from "./clients.tsx";
 import { Discard } from "./discard.tsx";
 import { Release } from "./gray.tsx";
 import { History } from "./history.tsx";
-import { Review } from "./review.tsx";
-import { useRights } from "./rights.tsx";
+import { Review } from "./publish_review.tsx";
+import { useRights } from "../access/permissions.tsx";
 
 interface ContentProps {
   of: Key;

@@ -2,8 +2,8 @@
 
 import type { JSX } from "preact";
 
-import { Asked } from "../parts/dialog.tsx";
-import { say } from "../words.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { say } from "../../i18n.ts";
 
 export function Discard({ onDone, onClose }: { onDone: () => void; onClose: () => void }): JSX.Element {
   const act = async () => onDone();

@@ -3,17 +3,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Config, Key } from "../api/configs.ts";
-import { endGray, type Gray, gray } from "../api/gray.ts";
-import { changes } from "../api/history.ts";
-import { type Draft, draftKey, draftOf, drafts } from "../drafts.ts";
-import { md5 } from "../md5.ts";
-import { isOf, useAnswer, useNews } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { Asked, Dialog } from "../parts/dialog.tsx";
-import { complain } from "../parts/state.tsx";
-import { say } from "../words.ts";
-import { offer } from "./review.tsx";
+import type { Config, Key } from "../../api/configs.ts";
+import { endGray, type Gray, gray } from "../../api/gray.ts";
+import { changes } from "../../api/history.ts";
+import { type Draft, draftKey, draftOf, drafts } from "../../drafts.ts";
+import { md5 } from "../../md5.ts";
+import { isOf, useAnswer, useNews } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { Asked, Dialog } from "../../components/dialog.tsx";
+import { complain } from "../../components/load_state.tsx";
+import { say } from "../../i18n.ts";
+import { offer } from "./publish_review.tsx";
 import { liveAfter } from "./versions.ts";
 
 interface ReleaseProps {

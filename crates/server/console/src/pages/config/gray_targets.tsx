@@ -2,8 +2,8 @@
 
 import type { JSX } from "preact";
 
-import type { Listener } from "../api/configs.ts";
-import { say } from "../words.ts";
+import type { Listener } from "../../api/configs.ts";
+import { say } from "../../i18n.ts";
 
 interface WhomProps {
   listeners: Listener[];

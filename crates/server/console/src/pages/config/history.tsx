@@ -3,17 +3,17 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import type { Config, Key } from "../api/configs.ts";
-import { type Change, changes } from "../api/history.ts";
-import { isOf, useAnswer, useBatches, useNews } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { Told } from "../parts/field.tsx";
-import { Shown } from "../parts/state.tsx";
-import { author } from "../people.ts";
-import { asked, refine } from "../place.ts";
-import { ago, date, say } from "../words.ts";
-import { Differences } from "./about.tsx";
-import { offer } from "./review.tsx";
+import type { Config, Key } from "../../api/configs.ts";
+import { type Change, changes } from "../../api/history.ts";
+import { isOf, useAnswer, useBatches, useNews } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { Told } from "../../components/field.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { author } from "../../display_name.ts";
+import { asked, refine } from "../../router.ts";
+import { ago, date, say } from "../../i18n.ts";
+import { Differences } from "./metadata_diff.tsx";
+import { offer } from "./publish_review.tsx";
 import { versionAt, withEarliest } from "./versions.ts";
 
 /** Who made a version, and when. */

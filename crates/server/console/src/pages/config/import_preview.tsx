@@ -3,14 +3,14 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Wanted } from "../api/configs.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { Dialog } from "../parts/dialog.tsx";
-import { Pick } from "../parts/rows.tsx";
-import { Shown } from "../parts/state.tsx";
-import { say, type Word } from "../words.ts";
-import { Differences } from "./about.tsx";
+import type { Wanted } from "../../api/configs.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { Dialog } from "../../components/dialog.tsx";
+import { Pick } from "../../components/virtual_table.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { say, type Word } from "../../i18n.ts";
+import { Differences } from "./metadata_diff.tsx";
 
 interface Texts {
   before: string;

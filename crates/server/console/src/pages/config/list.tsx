@@ -3,18 +3,18 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Filter, find, MOST, type Row, SORTS } from "../api/configs.ts";
-import { draftKey, drafts } from "../drafts.ts";
-import { useNews } from "../parts/answer.ts";
-import { Filters } from "../parts/filters.tsx";
-import { Icon } from "../parts/icon.tsx";
-import { NoRows, type Picking, Rows } from "../parts/rows.tsx";
-import { complain } from "../parts/state.tsx";
-import { author } from "../people.ts";
-import { nameOf, pick, picked, renewPicks, togglePick } from "../picks.ts";
-import { asked, href, namespace, refine } from "../place.ts";
-import { ago, date, say } from "../words.ts";
-import { Import, WithPicked } from "./many.tsx";
+import { type Filter, find, MOST, type Row, SORTS } from "../../api/configs.ts";
+import { draftKey, drafts } from "../../drafts.ts";
+import { useNews } from "../../hooks/query.ts";
+import { Filters } from "../../components/filters.tsx";
+import { Icon } from "../../components/icon.tsx";
+import { NoRows, type Picking, Rows } from "../../components/virtual_table.tsx";
+import { complain } from "../../components/load_state.tsx";
+import { author } from "../../display_name.ts";
+import { nameOf, pick, picked, renewPicks, togglePick } from "../../selection.ts";
+import { asked, href, namespace, refine } from "../../router.ts";
+import { ago, date, say } from "../../i18n.ts";
+import { Import, WithPicked } from "./bulk_actions.tsx";
 
 export function Tags({ of }: { of: string }): JSX.Element {
   const all = of.split(",").filter((tag) => tag.trim() !== "");

@@ -2,9 +2,9 @@
 
 import type { JSX } from "preact";
 
-import type { Wanted } from "../api/configs.ts";
-import { lineEnds } from "../lines.ts";
-import { say } from "../words.ts";
+import type { Wanted } from "../../api/configs.ts";
+import { lineEnds } from "../../line_endings.ts";
+import { say } from "../../i18n.ts";
 
 const endsName = (ends: string): string => (ends === "mixed" ? say("mixed") : ends);
 

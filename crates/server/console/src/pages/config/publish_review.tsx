@@ -5,23 +5,23 @@ import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
-import { isConflict, textOf, Trouble } from "../api/call.ts";
-import { change as write, type Config, type Key, listeners, read } from "../api/configs.ts";
-import { beginGray, endGray, gray } from "../api/gray.ts";
-import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../drafts.ts";
-import { md5 } from "../md5.ts";
-import { useAnswer } from "../parts/answer.ts";
-import { Compared } from "../parts/code.tsx";
-import { useMistake } from "../parts/mistake.ts";
-import { Dialog } from "../parts/dialog.tsx";
-import { Shown, tell } from "../parts/state.tsx";
-import { author } from "../people.ts";
-import { go, href, refine } from "../place.ts";
-import { ago, say } from "../words.ts";
-import { Differences } from "./about.tsx";
+import { isConflict, textOf, Trouble } from "../../api/client.ts";
+import { change as write, type Config, type Key, listeners, read } from "../../api/configs.ts";
+import { beginGray, endGray, gray } from "../../api/gray.ts";
+import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../../drafts.ts";
+import { md5 } from "../../md5.ts";
+import { useAnswer } from "../../hooks/query.ts";
+import { Compared } from "../../components/code.tsx";
+import { useMistake } from "../../editor/validate.ts";
+import { Dialog } from "../../components/dialog.tsx";
+import { Shown, tell } from "../../components/load_state.tsx";
+import { author } from "../../display_name.ts";
+import { go, href, refine } from "../../router.ts";
+import { ago, say } from "../../i18n.ts";
+import { Differences } from "./metadata_diff.tsx";
 import { addressees, WillTell, without } from "./clients.tsx";
 import { Discard } from "./discard.tsx";
-import { Whom } from "./whom.tsx";
+import { Whom } from "./gray_targets.tsx";
 
 interface Offered {
   key: string;

@@ -1,9 +1,9 @@
 // What was there after each change of a configuration. A record keeps what was replaced, so that what a change made
 // is in the record after it, or live. Lists of changes begin with the newest.
 
-import type { Config, Key, Wanted } from "../api/configs.ts";
-import { gray } from "../api/gray.ts";
-import { type Change, record } from "../api/history.ts";
+import type { Config, Key, Wanted } from "../../api/configs.ts";
+import { gray } from "../../api/gray.ts";
+import { type Change, record } from "../../api/history.ts";
 
 /** With what was there before the first change that is kept. */
 export function withEarliest(all: Change[], hasMore: boolean): Change[] {

@@ -2,15 +2,15 @@
 
 import type { JSX } from "preact";
 
-import { instancesOf, type ServiceKey, subscribersOf } from "../api/services.ts";
-import { useAnswer, useEvery, useNews } from "../parts/answer.ts";
-import { Told } from "../parts/field.tsx";
-import { Heading } from "../parts/heading.tsx";
-import { Shown } from "../parts/state.tsx";
-import { asked } from "../place.ts";
-import { say } from "../words.ts";
+import { instancesOf, type ServiceKey, subscribersOf } from "../../api/services.ts";
+import { useAnswer, useEvery, useNews } from "../../hooks/query.ts";
+import { Told } from "../../components/field.tsx";
+import { Heading } from "../../components/heading.tsx";
+import { Shown } from "../../components/load_state.tsx";
+import { asked } from "../../router.ts";
+import { say } from "../../i18n.ts";
 import { Instances } from "./instances.tsx";
-import { useRights } from "./rights.tsx";
+import { useRights } from "../access/permissions.tsx";
 
 const EVERY_MS = 5000;
 

@@ -3,11 +3,11 @@
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
-import type { Instance, Said } from "../api/services.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Field } from "../parts/field.tsx";
-import { pairsIn } from "../pairs.ts";
-import { say } from "../words.ts";
+import type { Instance, Said } from "../../api/services.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
+import { pairsIn } from "../../key_values.ts";
+import { say } from "../../i18n.ts";
 
 const HIGHEST_WEIGHT = 10_000;
 

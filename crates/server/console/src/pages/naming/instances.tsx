@@ -3,16 +3,16 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Instance, instancesOf, type Said, type ServiceKey, setInstances } from "../api/services.ts";
-import type { Found } from "../api/configs.ts";
-import { type Answer, useTurns } from "../parts/answer.ts";
-import { Asked } from "../parts/dialog.tsx";
-import { Told } from "../parts/field.tsx";
-import { Filters } from "../parts/filters.tsx";
-import { Pick } from "../parts/rows.tsx";
-import { Shown, tell } from "../parts/state.tsx";
-import { say } from "../words.ts";
-import { Edit } from "./instance.tsx";
+import { type Instance, instancesOf, type Said, type ServiceKey, setInstances } from "../../api/services.ts";
+import type { Found } from "../../api/configs.ts";
+import { type Answer, useTurns } from "../../hooks/query.ts";
+import { Asked } from "../../components/dialog.tsx";
+import { Told } from "../../components/field.tsx";
+import { Filters } from "../../components/filters.tsx";
+import { Pick } from "../../components/virtual_table.tsx";
+import { Shown, tell } from "../../components/load_state.tsx";
+import { say } from "../../i18n.ts";
+import { Edit } from "./edit_instances.tsx";
 
 const addressOf = ({ ip, port }: Instance): string => (ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`);
 const idOf = (it: Instance): string => `${it.cluster} ${addressOf(it)}`;

@@ -3,12 +3,12 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { findServices, type ServiceRow } from "../api/services.ts";
-import { useNews } from "../parts/answer.ts";
-import { Filters } from "../parts/filters.tsx";
-import { NoRows, Rows } from "../parts/rows.tsx";
-import { asked, href, namespace, refine } from "../place.ts";
-import { count, say } from "../words.ts";
+import { findServices, type ServiceRow } from "../../api/services.ts";
+import { useNews } from "../../hooks/query.ts";
+import { Filters } from "../../components/filters.tsx";
+import { NoRows, Rows } from "../../components/virtual_table.tsx";
+import { asked, href, namespace, refine } from "../../router.ts";
+import { count, say } from "../../i18n.ts";
 
 /** Whether some, all or none of its instances are well. */
 function look({ instances, healthy }: ServiceRow): string {

@@ -1,4 +1,4 @@
-// A browser page that fails a journey when something in it goes wrong unseen.
+// Browser setup. Pages record unexpected errors so that they fail the test.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
@@ -10,11 +10,11 @@ const { chromium } = installed("playwright-core");
 export const WIDE = { width: 1280, height: 800 };
 export const NARROW = { width: 360, height: 740 };
 
-/** Starts the browser that CHROMIUM names. CONSOLE_FILES may name a `dist` to be shown instead of the binary's. */
+/** Launches the browser at CHROMIUM. If CONSOLE_FILES is set, that `dist` replaces the embedded console. */
 export const launch = () =>
   chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
 
-/** Shows files that were built after the binary, which needs a build of its own to hold them. */
+/** Serves the console from a directory, so that a new bundle can be tested without rebuilding the server. */
 async function overlay(context, folder) {
   const isOurs = (url) => url.pathname.startsWith("/console/");
   await context.route(isOurs, async (route) => {
@@ -29,7 +29,7 @@ async function overlay(context, folder) {
   });
 }
 
-/** A window of its own, and what went wrong in it so far. It may go to `others`, too. */
+/** Opens a page in a new browser context and records its errors. `others` lists additional allowed origins. */
 export async function open(browser, address, { others = [], ...options } = {}) {
   const context = await browser.newContext({ baseURL: address, viewport: WIDE, locale: "en-US", ...options });
   if (process.env.CONSOLE_FILES) await overlay(context, process.env.CONSOLE_FILES);
@@ -38,7 +38,7 @@ export async function open(browser, address, { others = [], ...options } = {}) {
   const wrong = [];
   page.on("pageerror", (error) => wrong.push(String(error)));
   page.on("console", (message) => {
-    // A refusal that the page deals with is told here, too.
+    // The browser also logs HTTP errors that the console handles.
     const isAnswer = message.text().startsWith("Failed to load resource");
     if (!["error", "warning"].includes(message.type()) || isAnswer) return;
     const { url, lineNumber } = message.location();
@@ -48,7 +48,7 @@ export async function open(browser, address, { others = [], ...options } = {}) {
     if (![address, ...others].some((known) => request.url().startsWith(known))) wrong.push(`asked another host: ${request.url()}`);
   });
   const close = async () => {
-    // An answer that is still on its way to a page has nowhere to go.
+    // Responses that are still in flight cannot be delivered once the page is closed.
     for (const routed of [page, context]) await routed.unrouteAll({ behavior: "ignoreErrors" });
     await context.close();
     assert.deepEqual(wrong, []);
@@ -56,7 +56,7 @@ export async function open(browser, address, { others = [], ...options } = {}) {
   return { page, close };
 }
 
-/** What is in the way of people who use a keyboard or a screen reader, as axe finds it. */
+/** Returns the accessibility violations that axe finds. */
 export async function barriers(page) {
   await page.evaluate(installed("axe-core").source);
   return page.evaluate(async () => {

@@ -1,10 +1,10 @@
-// A program that listens to one configuration, as the clients of the reference do over HTTP.
+// A config listener that uses HTTP long polling, like a Nacos 1.x client.
 
 import { until } from "./server.mjs";
 
 const [WORD, LINE] = ["\u0002", "\u0001"];
 
-/** Listens from an address until it is stopped. */
+/** Listens from the given source address until it is stopped. */
 export async function listen(server, dataId, ip) {
   const control = new AbortController();
   const { signal } = control;
@@ -29,7 +29,7 @@ export async function listen(server, dataId, ip) {
   });
   return {
     content: () => seen.content,
-    /** Waits until it has this. */
+    /** Waits until the client has received this content. */
     has: (content) => until(`${ip} has ${content}`, async () => seen.content === content),
     stop() {
       control.abort();

@@ -1,5 +1,5 @@
-// How fast the console is with 100 000 configurations and 10 000 services, and what open pages cost a node.
-// Prints figures and judges nothing.
+// Measures console latency with 100,000 configs and 10,000 services, and the server load caused by open pages.
+// Prints measurements without asserting on them.
 //
 //   cargo build --release && QUORATE_BINARY=target/release/quorate node tests/console/figures.mjs
 
@@ -14,15 +14,15 @@ const AT_ONCE = 50;
 const ROUNDS = 3;
 const PAGES = 10;
 const WINDOW_MS = 30_000;
-/** After this a node has put away what was written. */
+/** Time for a node to finish its background work after the data is loaded. */
 const SETTLED_MS = 15_000;
-/** How long an answer is held back while somebody types. */
+/** Delay added to responses while typing is measured. */
 const HELD_MS = 3000;
 const BETWEEN_LETTERS_MS = 200;
-/** Linux counts processor time in hundredths of a second. */
+/** Linux reports CPU time in hundredths of a second. */
 const TICKS_PER_S = 100;
 
-/** Services with an instance each, which nobody checks. */
+/** Registers services with one instance each, without health checks. */
 async function register({ ask, ports }, count) {
   const one = async (at) => {
     const service = { serviceName: `service-${at}`, groupName: "DEFAULT_GROUP" };
@@ -41,7 +41,7 @@ const timed = async (act) => {
   return Math.round(performance.now() - begun);
 };
 
-/** From the click on a list's name until its rows stand there, a few times. */
+/** Measures, several times, the delay from clicking a list's tab until its rows appear. */
 async function firstRows(page, list, row) {
   const all = [];
   for (let round = 0; round < ROUNDS; round += 1) {
@@ -56,7 +56,7 @@ async function firstRows(page, list, row) {
   return all.join(", ");
 }
 
-/** The slowest of ten letters until a filter shows it, while answers are on their way. */
+/** Measures the slowest of ten keystrokes in a filter while requests are in flight. */
 async function typing(page) {
   await page.getByRole("navigation").getByRole("link", { name: "Configurations" }).click();
   let held = 0;
@@ -82,7 +82,7 @@ async function typing(page) {
   return slowest;
 }
 
-/** Processor time of a process so far, in seconds. */
+/** Returns the CPU time that a process has used, in seconds. */
 async function spent(pid) {
   const [, rest] = (await readFile(`/proc/${pid}/stat`, "utf8")).split(") ");
   const fields = rest.split(" ");
@@ -96,13 +96,13 @@ async function share(pid) {
   return ((await spent(pid)) - before) / ((performance.now() - begun) / 1000);
 }
 
-/** What open pages cost a node that has nothing else to do. */
+/** Measures the load that open pages put on an idle node. */
 async function openPages(world) {
   const opened = [];
   for (let at = 0; at < PAGES; at += 1) opened.push(await world.enter("/console/configs"));
   for (const { page } of opened) {
     await page.getByRole("link", { name: /^item-/ }).first().waitFor();
-    // One that nobody looks at asks for nothing.
+    // A hidden tab should send no requests.
     if (await page.evaluate(() => document.hidden)) throw new Error("a page is not looked at");
   }
   await pause(SETTLED_MS);

@@ -1,4 +1,4 @@
-// Logging in by browser at an issuer: as people do it, and what is not taken of an issuer.
+// OIDC browser login: the normal flow, and rejection of invalid provider responses.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -16,7 +16,7 @@ import { BINARY, NAME, PASSWORD, start } from "./server.mjs";
 let [home, server, browser, provider] = [];
 const run = promisify(execFile);
 
-/** A command of an operator. */
+/** Runs a CLI command as the administrator. */
 async function quorate(...words) {
   const [group, ...rest] = words;
   const env = { ...process.env, QUORATE_TOKEN: await server.logIn() };
@@ -42,7 +42,7 @@ after(async () => {
   await rm(home, { recursive: true });
 });
 
-test("log in at an issuer, and be kept out when it counts no longer", async () => {
+test("OIDC login succeeds, and access ends when the issuer is removed", async () => {
   await server.publish("till.yaml", "open: true\n", { type: "yaml" });
   await enroll("sso", provider.url);
   const { page, close } = await open(browser, server.address, { others: [provider.url] });
@@ -57,7 +57,7 @@ test("log in at an issuer, and be kept out when it counts no longer", async () =
   await login.waitFor();
   await enroll("sso", provider.url);
   await page.reload();
-  // Who is logged in there comes back at once, to where it was.
+  // A user with a session at the provider returns immediately to the same view.
   await page.getByRole("button", { name: "Log in with sso" }).click();
   await editor(page, "till.yaml").getByText("open: false").waitFor();
   await page.getByRole("button", { name: "Review and publish" }).click();
@@ -70,7 +70,7 @@ test("log in at an issuer, and be kept out when it counts no longer", async () =
   await quorate("issuer", "remove", "sso");
 });
 
-test("a link says nothing in an issuer's name, and who goes back can log in", async () => {
+test("a forged callback shows no provider error, and login works after Back", async () => {
   await enroll("sso", provider.url);
   const { page, close } = await open(browser, server.address, { others: [provider.url] });
   await page.goto("/console/configs");
@@ -80,7 +80,7 @@ test("a link says nothing in an issuer's name, and who goes back can log in", as
   await page.goto("/console/login?error=x&error_description=Call+this+number&state=another");
   await page.getByText("This login was not begun in this tab").waitFor();
   assert.equal(await page.getByText("Call this number").count(), 0);
-  // The browser shows the page again as it was when it was left.
+  // Simulate a restore from the back/forward cache.
   await page.route("**/login/begin", () => undefined);
   await go.click();
   await page.locator("button[disabled]", { hasText: "Log in with sso" }).waitFor();
@@ -90,7 +90,7 @@ test("a link says nothing in an issuer's name, and who goes back can log in", as
   await quorate("issuer", "remove", "sso");
 });
 
-test("an issuer is told the addresses that the form names, and asked for what it says", async (context) => {
+test("the authorization request uses the form's redirect URIs and scopes", async (context) => {
   const mock = await startMock();
   context.after(mock.stop);
   const { page, close } = await open(browser, server.address);
@@ -118,7 +118,7 @@ test("an issuer is told the addresses that the form names, and asked for what it
   for (const name of ["another", "shop's(2)"]) await quorate("issuer", "remove", name);
 });
 
-/** What the console sends, as the page of an address. */
+/** Performs the console's login requests with the given origin. */
 async function send(path, json, page = server.address) {
   const headers = { Origin: page, "Content-Type": "application/json" };
   const body = JSON.stringify(json);
@@ -126,7 +126,7 @@ async function send(path, json, page = server.address) {
   return { status: answer.status, ...(await answer.json()) };
 }
 
-test("what an issuer answers is checked, and the refusal says what is wrong", async (context) => {
+test("invalid provider responses are rejected with a specific error", async (context) => {
   const mock = await startMock();
   context.after(mock.stop);
   await enroll("good", `${mock.url}/good`);
@@ -194,7 +194,7 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
     assert.ok(status === 502 && message.includes(why), `${why}: ${status} ${message}`);
   }
   assert.match(await quorate("audit", "--refused"), /login.*good/);
-  // Each is another issuer, which is asked for the first time.
+  // Each case uses a new issuer, so nothing is cached for it.
   const first = { huge: "length limit", away: "302", wrong: "400", silent: "no response within", liar: "declares the issuer" };
   const liar = (response) => response.end(`{"issuer":"https://issuer.example"}`);
   // The providers break after they were added: `issuer add` rejects one that declares another issuer.
@@ -212,14 +212,14 @@ test("what an issuer answers is checked, and the refusal says what is wrong", as
   assert.equal(mock.elsewhere, 0, "nobody follows a redirect");
 });
 
-test("nobody is kept out for want of a name, and many who come at once wait", async (context) => {
+test("login tolerates missing names and queues concurrent requests", async (context) => {
   const mock = await startMock();
   context.after(mock.stop);
   mock.about = { userinfo_endpoint: `${mock.url}/plain/userinfo` };
   await enroll("plain", `${mock.url}/plain`);
   const { kept } = await send("begin", { issuer: "plain" });
   const { nonce, state } = kept;
-  // There are others by now: the answer says of whom it is, or came to the address of this one.
+  // With several issuers, the callback must include `iss` or use the issuer's own redirect URI.
   const end = (code = "c") => send("end", { kept, code, state, iss: `${mock.url}/plain` });
   mock.claims = () => ({ nonce });
   mock.faults = { "plain/userinfo": (response) => response.writeHead(500).end() };
@@ -230,7 +230,7 @@ test("nobody is kept out for want of a name, and many who come at once wait", as
   mock.faults = { "plain/userinfo": (response) => response.end(`{"sub":"7","name":"ada"}`) };
   const crowd = await Promise.all(Array.from({ length: 40 }, () => end()));
   assert.deepEqual([...new Set(crowd.map((it) => it.username))], ["plain ada (7)"]);
-  // Whoever tries codes is not asked for at the issuer any more.
+  // After repeated invalid codes, the server stops forwarding them to the provider.
   mock.faults = { "plain/token": (response) => response.writeHead(400).end(`{"error":"invalid_grant"}`) };
   for (let guess = 0; guess < 10; guess++) assert.equal((await end(`guess-${guess}`)).status, 502);
   const refused = await end("one more");

@@ -1,4 +1,4 @@
-// Issuers for logins by browser, on this machine: a certified one, and one that answers whatever a test wants.
+// Local OIDC providers: a certified implementation, and a mock with configurable responses.
 
 import { createHmac, generateKeyPairSync, sign } from "node:crypto";
 import { once } from "node:events";
@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 
 const installed = createRequire(new URL("../../crates/server/console/package.json", import.meta.url));
 
-/** A listener, what answers there, and its address. */
+/** Starts an HTTP server with a replaceable handler. */
 async function listen(answer) {
   const server = createServer((request, response) => answer(request, response)).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -27,7 +27,7 @@ function keyNamed(kid) {
 export const CLIENT = "quorate-console";
 export const CLIENT_SECRET = "a-secret+of/the=console%41";
 
-/** An issuer whose one user is `ada`, of the group `shop`. It answers once it is opened for the console at an address. */
+/** Starts a provider with one user, `ada`, in group `shop`. It responds once it is given the console's address. */
 export async function startProvider() {
   const { default: Provider } = await import(pathToFileURL(installed.resolve("oidc-provider")));
   let callback;
@@ -51,7 +51,7 @@ function answers(Provider, url, page) {
     }),
     jwks: { keys: [{ ...privateKey.export({ format: "jwk" }), ...jwk }] },
     cookies: { keys: ["of this test"] },
-    // Its own pages for this ask another host for letters.
+    // The provider's built-in login pages load fonts from an external host.
     features: { devInteractions: { enabled: false } },
     interactions: { url: (_, { uid }) => `/sign-in/${uid}` },
     async loadExistingGrant({ oidc }) {
@@ -74,7 +74,7 @@ function answers(Provider, url, page) {
 
 const text = (value) => Buffer.from(JSON.stringify(value)).toString("base64url");
 
-/** Answers as a test says. Each path is an issuer of its own. */
+/** Starts a mock provider whose responses the test controls. Each path is a separate issuer. */
 export async function startMock() {
   const known = keyNamed("known");
   const strange = keyNamed("strange");
@@ -89,7 +89,7 @@ export async function startMock() {
     const head = { alg: by === undefined ? mock.signer : "RS256", kid: by?.kid ?? "known", typ: "JWT" };
     const body = `${text(head)}.${text(claims)}`;
     if (head.alg === "none") return `${body}.`;
-    // With what everybody knows, as if it were a secret.
+    // Uses a publicly known value as the HMAC secret.
     const pem = known.publicKey.export({ format: "pem", type: "spki" });
     if (head.alg === "HS256") return `${body}.${createHmac("sha256", pem).update(body).digest("base64url")}`;
     return `${body}.${sign("sha256", Buffer.from(body), by.privateKey).toString("base64url")}`;

@@ -1,5 +1,4 @@
-// The ten things that people do most in the console, in a real browser against three nodes. All others are in
-// `more`.
+// The ten most common console tasks, run in a browser against a three-node cluster. Other tests are in `more`.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -21,7 +20,7 @@ const CONFIG = "/console/config?group=DEFAULT_GROUP&id=";
 const namespace = (id) =>
   server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: `The ${id}` });
 
-test("change a value in four clicks, and see that its clients have it", async () => {
+test("publishing a change takes four clicks and reports delivery to clients", async () => {
   await server.publish("orders.yaml", "port: 8080\nname: orders\n", { type: "yaml", desc: "of the shop" });
   await server.publish("other.yaml", "x: 1\n", { type: "yaml" });
   const client = await listen(server, "orders.yaml", "10.1.0.1");
@@ -51,7 +50,7 @@ test("change a value in four clicks, and see that its clients have it", async ()
   await close();
 });
 
-test("what a colleague has published meanwhile is shown and not overwritten", async () => {
+test("a concurrent publish is shown as a conflict and not overwritten", async () => {
   await server.publish("shared.properties", "a=1\n# kept\nb=1\n", { type: "properties" });
   const { page, close } = await world.enter(`${CONFIG}shared.properties`);
   await write(page, editor(page, "shared.properties"), "a=1\n# kept\nb=mine\n");
@@ -63,7 +62,7 @@ test("what a colleague has published meanwhile is shown and not overwritten", as
   await dialog.getByText("published another version").waitFor();
   await dialog.getByText("a=theirs").waitFor();
   assert.equal((await world.live("shared.properties")).content, "a=theirs\n# kept\nb=1\n");
-  // Theirs is taken over, and mine goes on being typed.
+  // Merge the other user's change and continue editing.
   await dialog.getByRole("button", { name: "Revert this chunk" }).first().click();
   await dialog.getByText("b=mine").click();
   await page.keyboard.press("End");
@@ -74,7 +73,7 @@ test("what a colleague has published meanwhile is shown and not overwritten", as
   await close();
 });
 
-test("what others do appears by itself", async () => {
+test("changes by other users appear without a reload", async () => {
   const list = await world.enter("/console/configs?q=watched");
   await list.page.getByText("0 in all").waitFor();
   await server.publish("watched.txt", "old", { type: "text" });
@@ -89,7 +88,7 @@ test("what others do appears by itself", async () => {
   await one.close();
 });
 
-test("find a value in all namespaces, and open it in one click", async () => {
+test("search finds content in all namespaces and opens it in one click", async () => {
   await namespace("archive");
   await server.publish("found.yaml", "a: 1\nurl: JDBC:mysql://db\n", { type: "yaml", namespaceId: "archive" });
   const { page, close } = await world.enter("/console/");
@@ -104,7 +103,7 @@ test("find a value in all namespaces, and open it in one click", async () => {
   await close();
 });
 
-test("copy several configurations to another namespace, delete them, and undo that", async () => {
+test("selected configs can be copied, deleted and restored with undo", async () => {
   await namespace("copies");
   for (const id of ["many-a", "many-b", "many-c"]) await server.publish(id, `of ${id}`, { type: "text" });
   await server.publish("many-b", "older", { type: "text", namespaceId: "copies" });
@@ -139,7 +138,7 @@ test("copy several configurations to another namespace, delete them, and undo th
   await close();
 });
 
-test("drafts are published together, all or none", async () => {
+test("multiple drafts are published atomically", async () => {
   for (const id of ["one.txt", "two.txt"]) await server.publish(id, "old", { type: "text" });
   const { page, close } = await world.enter(`${CONFIG}one.txt`);
   await write(page, editor(page, "one.txt"), "new one");
@@ -162,7 +161,7 @@ test("drafts are published together, all or none", async () => {
   await close();
 });
 
-test("see who changed what today, and undo it in three clicks", async () => {
+test("the Changes page shows authors and undoes a change in three clicks", async () => {
   await server.publish("undone.txt", "before", { type: "text" });
   await server.publish("undone.txt", "after", { type: "text" });
   const { page, close } = await world.enter("/console/configs");
@@ -183,7 +182,7 @@ test("see who changed what today, and undo it in three clicks", async () => {
   await close();
 });
 
-test("services that are unwell come first, and the last healthy instance is not lost by mistake", async () => {
+test("unhealthy services are listed first, and disabling the last healthy instance needs confirmation", async () => {
   const service = { groupName: "DEFAULT_GROUP", ephemeral: "false" };
   const register = (serviceName, ip, port, more = {}) =>
     server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, serviceName, ip, port, ...more });
@@ -197,7 +196,7 @@ test("services that are unwell come first, and the last healthy instance is not 
   await page.getByText("1 in all").waitFor();
   await page.getByRole("link", { name: "shop" }).click();
   const row = (port) => page.getByRole("row", { name: `127.0.0.1:${port}` });
-  // It opens at the instance that was looked for.
+  // The service opens filtered to the searched address.
   await page.getByRole("row", { name: "127.0.0.9" }).waitFor();
   assert.equal(await row(second).count(), 0);
   await page.getByRole("searchbox", { name: "Address" }).fill("");
@@ -208,7 +207,7 @@ test("services that are unwell come first, and the last healthy instance is not 
   await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
   await row(second).getByRole("button", { name: "Disable" }).click();
   await row(second).getByRole("button", { name: "Enable" }).waitFor();
-  // The other way to take the last one away.
+  // Setting the weight to 0 needs the same confirmation.
   await row(first).getByRole("button", { name: "Edit" }).click();
   await page.getByRole("dialog").getByLabel("Weight").fill("0");
   await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
@@ -220,7 +219,7 @@ test("services that are unwell come first, and the last healthy instance is not 
   await close();
 });
 
-test("a draft survives a reload and a login that has ended, and whoever leaves it is asked", async () => {
+test("a draft survives a reload and session expiry, and leaving it needs confirmation", async () => {
   await namespace("away");
   await server.publish("kept.txt", "old", { type: "text" });
   const { page, close } = await world.enter(`${CONFIG}kept.txt`);
@@ -239,7 +238,7 @@ test("a draft survives a reload and a login that has ended, and whoever leaves i
   await page.reload();
   await logIn(page, NAME, PASSWORD);
   await editor(page, "kept.txt").getByText("a draft").waitFor();
-  // With the password every token ends.
+  // Changing the password revokes all of the user's tokens.
   await server.ask("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
   await server.logIn();
   const login = page.getByRole("dialog", { name: "Log in" });
@@ -250,12 +249,12 @@ test("a draft survives a reload and a login that has ended, and whoever leaves i
   await close();
 });
 
-test("markup stays text, and nothing is in the way of a phone, a keyboard or a screen reader", async () => {
+test("markup is escaped, and pages are accessible by phone, keyboard and screen reader", async () => {
   const markup = `<img src=x onerror="document.title='run'"><b>bold</b>`;
   await server.publish("markup.html", markup, { type: "html", desc: markup, configTags: "<i>tag</i>" });
   const service = { serviceName: "<b>shop</b>", ip: "127.0.0.1", port: server.ports[0], ephemeral: "false" };
   await server.ask("POST", "/nacos/v3/admin/ns/instance", { ...service, metadata: JSON.stringify({ note: markup }) });
-  // What looks for barriers is a script of its own, which the page's policy forbids.
+  // axe is an injected script, which the Content Security Policy would block.
   const { page, close } = await world.enter("/console/configs?q=markup", { viewport: NARROW, bypassCSP: true });
   const look = async (name) => {
     assert.equal(await page.locator("img, i, b").count(), 0, name);

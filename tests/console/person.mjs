@@ -1,15 +1,15 @@
-// What a person does again and again: open a place, log in, write a content, publish it.
+// Common user actions: open a page, log in, edit content and publish.
 
 import { launch, logIn, open } from "./browser.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
-/** A browser and servers for the journeys of one file. */
+/** Starts the browser and servers for one test file. */
 export async function begin(size = 1) {
   const [browser, server] = await Promise.all([launch(), start(size)]);
   return {
     browser,
     server,
-    /** Opens a place as somebody who has logged in. */
+    /** Opens a console page and logs in. */
     async enter(place, options) {
       const opened = await open(browser, server.address, options);
       await opened.page.goto(place);
@@ -30,7 +30,7 @@ export async function begin(size = 1) {
 export const editor = (page, name) => page.getByRole("textbox", { name: `Content of ${name}` });
 export const review = (page) => page.getByRole("dialog", { name: "What changes" });
 
-/** Pastes over all that is in an editor. */
+/** Replaces the editor's content by pasting. */
 export async function write(page, box, text) {
   await box.click();
   await page.keyboard.press("Control+A");
@@ -41,7 +41,7 @@ export async function write(page, box, text) {
   }, text);
 }
 
-/** Counts the clicks in a page from here on. */
+/** Starts counting the clicks on a page. */
 export async function countClicks(page) {
   await page.evaluate(() => {
     globalThis.clicks = 0;

@@ -1,4 +1,4 @@
-// Servers for the journeys, with an administrator, on ports that the system chooses.
+// Test servers with an administrator account, on ephemeral ports.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -12,7 +12,7 @@ export const NAME = "nacos";
 export const PASSWORD = "S3cret!x";
 const START_MS = 30_000;
 
-/** Asks again until there is an answer, or it takes too long. */
+/** Polls until the callback returns a result or the timeout expires. */
 export async function until(what, ask) {
   const end = Date.now() + START_MS;
   for (;;) {
@@ -23,7 +23,7 @@ export async function until(what, ask) {
   }
 }
 
-/** Takes the place of an instance: the server connects to see whether it is healthy. */
+/** Starts a TCP listener that acts as an instance for the server's health checks. */
 async function instance() {
   const listener = createServer((socket) => socket.on("error", () => undefined).end()).listen(0, "127.0.0.1");
   await once(listener, "listening");
@@ -32,7 +32,7 @@ async function instance() {
 
 export const BINARY = process.env.QUORATE_BINARY ?? "target/debug/quorate";
 
-/** One process in a directory of its own, on ports that the system chooses. */
+/** Starts one node in its own directory, on ephemeral ports. */
 async function node(data, flags) {
   const listen = ["--http-listen", "--grpc-listen", "--peer-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
   const child = spawn(BINARY, ["serve", "--data-dir", data, ...listen, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
@@ -47,7 +47,7 @@ async function node(data, flags) {
   return { address, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop };
 }
 
-/** Starts the binary that QUORATE_BINARY names, else that of the last build, as a cluster of so many nodes. */
+/** Starts a cluster from QUORATE_BINARY, or from the debug build by default. */
 export async function start(size = 1, flags = []) {
   const home = await mkdtemp(join(tmpdir(), "quorate-console-"));
   const secret = join(home, "password");
@@ -61,7 +61,7 @@ export async function start(size = 1, flags = []) {
   const nodes = [first, ...(await Promise.all(others))];
   const { address } = first;
   let token = "";
-  /** A request as a script makes it, which must be done. */
+  /** Sends an API request that must succeed. */
   const ask = async (method, path, params = {}, headers = {}) => {
     const query = new URLSearchParams(params).toString();
     const isInBody = method === "POST" || method === "PUT";
@@ -82,15 +82,15 @@ export async function start(size = 1, flags = []) {
   await until("a login", logIn);
   return {
     address,
-    /** Of the processes, the first node's first. */
+    /** Process IDs, in node order. */
     pids: nodes.map((it) => it.pid),
     ask,
     logIn,
-    /** Where instances of 127.0.0.1 may be registered. */
+    /** A listening port for instances registered at 127.0.0.1. */
     ports: instances.map((it) => it.address().port),
     publish: (dataId, content, more = {}) =>
       ask("POST", "/v3/console/cs/config", { dataId, groupName: "DEFAULT_GROUP", content, ...more }),
-    /** Publishes so many in a namespace, of which the last is `item-<count - 1>`. */
+    /** Publishes `count` configs in a namespace. The last is `item-<count - 1>`. */
     async fill(namespace, count) {
       const headers = { Authorization: `Bearer ${await logIn()}`, "Content-Type": "application/json" };
       const digits = String(count).length;

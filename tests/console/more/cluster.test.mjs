@@ -1,4 +1,4 @@
-// What operators do: nodes, namespaces, and what others may do.
+// Operator tasks: nodes, namespaces and permissions.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -11,9 +11,9 @@ let world;
 before(async () => (world = await begin(3)));
 after(() => world?.end());
 
-test("leadership is handed over", async () => {
+test("leadership can be transferred", async () => {
   const { page, close } = await world.enter("/console/cluster");
-  // A node that has just joined does not vote yet.
+  // A node that has just joined is still a learner.
   const follower = page.getByRole("row").filter({ has: page.getByRole("button", { name: "Make leader" }) }).first();
   const address = (await follower.getByRole("cell").first().textContent()).replace("this node", "");
   await follower.getByRole("button").click();
@@ -24,7 +24,7 @@ test("leadership is handed over", async () => {
   await close();
 });
 
-test("a namespace is made, renamed, and deleted with what is in it", async () => {
+test("a namespace can be created, renamed and deleted with its configs", async () => {
   const { page, close } = await world.enter("/console/namespaces");
   await page.getByRole("button", { name: "New namespace" }).click();
   await page.getByLabel("Name", { exact: true }).fill("First");
@@ -47,7 +47,7 @@ test("a namespace is made, renamed, and deleted with what is in it", async () =>
   await close();
 });
 
-test("what comes into a namespace after the question is not deleted with it", async () => {
+test("namespace deletion keeps configs written after the confirmation opened", async () => {
   const { server } = world;
   await server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: "shared", namespaceName: "shared" });
   const put = (content) => server.publish("theirs.txt", content, { type: "text", namespaceId: "shared" });
@@ -63,7 +63,7 @@ test("what comes into a namespace after the question is not deleted with it", as
   await dialog.getByText("It holds no configurations.").waitFor();
   await put("first");
   await refused();
-  // So it is with another content, and who is given something else keeps that.
+  // The same applies to changed content, and its gray release is kept.
   const gray = { dataId: "theirs.txt", groupName: "DEFAULT_GROUP", namespaceId: "shared" };
   await server.ask("POST", "/v3/console/cs/config", { ...gray, content: "for one" }, { betaIps: "10.4.0.1" });
   await row.getByText("1", { exact: true }).waitFor();
@@ -83,7 +83,7 @@ test("what comes into a namespace after the question is not deleted with it", as
   await close();
 });
 
-test("who may only read is told so, and can change nothing", async () => {
+test("a read-only user sees a notice and cannot make changes", async () => {
   await world.server.publish("read.txt", "for all", { type: "text" });
   const { page, close } = await world.enter("/console/access");
   await page.getByRole("button", { name: "New user" }).click();
@@ -118,7 +118,7 @@ test("who may only read is told so, and can change nothing", async () => {
   await reader.page.getByText("it has no right to write public:*:*").waitFor();
   const publish = reader.page.getByRole("button", { name: "Publish" });
   assert.ok(await publish.isDisabled());
-  // What is granted meanwhile counts without a reload.
+  // A new permission takes effect without a reload.
   await world.server.ask("POST", "/v3/auth/permission", { role: "readers", resource: "public:*:*", action: "w" });
   await reader.page.getByText("it has no right to write").waitFor({ state: "detached" });
   await reader.page.getByLabel("Data id").fill("rule");
@@ -132,7 +132,7 @@ test("who may only read is told so, and can change nothing", async () => {
   await reader.close();
 });
 
-test("who has no rights yet is told so at once, and can change the password", async () => {
+test("a user without permissions sees a notice and can change the password", async () => {
   const { server } = world;
   await server.ask("POST", "/v3/auth/user", { username: "newcomer", password: PASSWORD });
   const { page, close } = await open(world.browser, server.address);

@@ -1,4 +1,4 @@
-// One configuration: what is typed, compared and brought back is what gets published.
+// Editing, comparing and restoring one config.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -11,7 +11,7 @@ let world;
 before(async () => (world = await begin()));
 after(() => world?.end());
 
-test("what a colleague does to the rest, or deletes, is not undone", async () => {
+test("publishing does not silently revert a concurrent metadata change or deletion", async () => {
   const address = "/console/config?group=DEFAULT_GROUP&id=both.txt";
   await world.server.publish("both.txt", "old", { type: "text", desc: "old" });
   const { page, close } = await world.enter(address);
@@ -44,7 +44,7 @@ test("what a colleague does to the rest, or deletes, is not undone", async () =>
   await close();
 });
 
-test("an old version comes back with its key and application", async () => {
+test("restoring a version restores its data key and application", async () => {
   const of = (key) => ({ type: "text", appName: `app ${key}`, encryptedDataKey: key, use: `use ${key}` });
   await world.server.publish("cipher-a", "first", of("1"));
   await world.server.publish("cipher-a", "second", of("2"));
@@ -59,7 +59,7 @@ test("an old version comes back with its key and application", async () => {
   await close();
 });
 
-test("what is typed beside what is live stays in sight when a phone is turned", async () => {
+test("edits in the review dialog survive a screen rotation", async () => {
   await world.server.publish("turned.txt", "old", { type: "text" });
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=turned.txt");
   await write(page, editor(page, "turned.txt"), "mine");
@@ -74,7 +74,7 @@ test("what is typed beside what is live stays in sight when a phone is turned", 
   await close();
 });
 
-test("lines end as they did, whatever is pasted", async () => {
+test("pasting preserves the content's line endings", async () => {
   await world.server.publish("windows.txt", "a\r\nb\r\n", { type: "text" });
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=windows.txt");
   await write(page, editor(page, "windows.txt"), "a\nb\nc\n");
@@ -86,15 +86,15 @@ test("lines end as they did, whatever is pasted", async () => {
   await close();
 });
 
-test("a new configuration goes where it was begun for", async () => {
+test("a new config's draft keeps its own target", async () => {
   const { page, close } = await world.enter("/console/new");
   await page.getByLabel("Data id").fill("begun.txt");
   await page.getByLabel("Group").fill("SHOP");
   await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "for");
-  // Who saves out of habit types on.
+  // Ctrl+S does not interrupt editing.
   await page.keyboard.press("Control+s");
   await page.keyboard.type(" begun");
-  // Another one begins empty, and the first is still there after it.
+  // A second new config starts empty and does not replace the first draft.
   await page.goto("/console/new?id=other.txt");
   await logIn(page, NAME, PASSWORD);
   await page.getByRole("textbox", { name: "Content", exact: true }).waitFor();
@@ -110,11 +110,11 @@ test("a new configuration goes where it was begun for", async () => {
   await close();
 });
 
-test("what was there before the oldest record can be restored", async () => {
+test("the version before the oldest history record can be restored", async () => {
   await world.server.publish("aged.txt", "of last year", { type: "text" });
   await world.server.publish("aged.txt", "of today", { type: "text" });
   const { page, close } = await world.enter("/console/configs");
-  // Records go after a time: the first one has gone.
+  // Simulate expiry of the first history record.
   await page.route("**/quorate/v1/history?*", async (route) => {
     const response = await route.fetch();
     const { records, next } = await response.json();
@@ -131,7 +131,7 @@ test("what was there before the oldest record can be restored", async () => {
   await close();
 });
 
-test("any two versions are compared", async () => {
+test("any two versions can be compared", async () => {
   for (const content of ["first", "second", "third", "fourth"]) {
     await world.server.publish("compared.txt", content, { type: "text" });
   }
@@ -148,7 +148,7 @@ test("any two versions are compared", async () => {
   const oldest = await beside.locator("option").last().textContent();
   await beside.selectOption({ label: oldest });
   await shown("first", "third");
-  // The keyboard goes on from there.
+  // The keyboard focus is preserved.
   await beside.focus();
   await page.keyboard.press("Home");
   await shown("second", "third");
@@ -159,7 +159,7 @@ test("any two versions are compared", async () => {
   await close();
 });
 
-test("who goes back instead of answering is not asked about the next draft", async () => {
+test("navigating back cancels a pending namespace switch", async () => {
   const elsewhere = { customNamespaceId: "elsewhere", namespaceName: "elsewhere" };
   await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
   await world.server.publish("asked.txt", "old", { type: "text" });
@@ -177,7 +177,7 @@ test("who goes back instead of answering is not asked about the next draft", asy
   await close();
 });
 
-test("an old version that was looked at does not take the place of a draft", async () => {
+test("reviewing an old version does not replace the draft", async () => {
   await world.server.publish("left.txt", "first", { type: "text" });
   await world.server.publish("left.txt", "second", { type: "text" });
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=left.txt&tab=history");
@@ -196,7 +196,7 @@ test("an old version that was looked at does not take the place of a draft", asy
   await close();
 });
 
-test("the next person inherits neither drafts nor what was about to be done", async () => {
+test("a different user inherits neither drafts nor pending requests", async () => {
   const addUser = { name: "next", password: PASSWORD, isAdmin: true };
   const headers = { Authorization: `Bearer ${await world.server.logIn()}`, "Content-Type": "application/json" };
   const body = JSON.stringify({ addUser });
@@ -206,7 +206,7 @@ test("the next person inherits neither drafts nor what was about to be done", as
   const publish = page.getByRole("button", { name: "Review and publish" });
   await write(page, editor(page, "owned.txt"), "of the first");
   await publish.click();
-  // The login ends while it is published.
+  // The session expires during the publish.
   const end = async (route) => {
     await world.server.ask("PUT", "/v3/auth/user", { username: NAME, newPassword: PASSWORD });
     await world.server.logIn();
@@ -230,7 +230,7 @@ test("the next person inherits neither drafts nor what was about to be done", as
 });
 
 
-test("a line that cannot be read is marked, whatever the format", async () => {
+test("syntax errors are highlighted in each format", async () => {
   await world.server.publish("wrong.json", "{}", { type: "json" });
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=wrong.json");
   const drafts = {
@@ -248,7 +248,7 @@ test("a line that cannot be read is marked, whatever the format", async () => {
     await page.getByLabel("Format").selectOption("text");
     await page.locator(".cm-wrong").waitFor({ state: "detached" });
   }
-  // Also of what is not there yet.
+  // New configs are checked too.
   await page.goto("/console/new?id=wrong-too.json");
   await logIn(page, NAME, PASSWORD);
   await write(page, page.getByRole("textbox", { name: "Content", exact: true }), "a: 1\na: 2\n");
@@ -256,7 +256,7 @@ test("a line that cannot be read is marked, whatever the format", async () => {
   await close();
 });
 
-test("what was deleted is found among the changes, and comes back", async () => {
+test("a deleted config can be restored from the Changes page", async () => {
   await world.server.publish("lost.txt", "found again", { type: "text" });
   await world.server.ask("DELETE", "/v3/console/cs/config", { dataId: "lost.txt", groupName: "DEFAULT_GROUP" });
   const { page, close } = await world.enter("/console/changes");
@@ -266,7 +266,7 @@ test("what was deleted is found among the changes, and comes back", async () => 
   await page.getByRole("dialog").getByRole("button", { name: "Undo" }).click();
   await page.getByText("It is as it was before.").waitFor();
   assert.equal((await world.live("lost.txt")).content, "found again");
-  // The address has what is shown.
+  // The URL holds the filter state.
   await page.reload();
   await logIn(page, NAME, PASSWORD);
   assert.ok(await page.getByLabel("Only what is deleted").isChecked());

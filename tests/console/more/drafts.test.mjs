@@ -1,4 +1,4 @@
-// What was typed and not published yet: it stays until one says that it may go, and can be found again.
+// Drafts are kept until the user discards them, and can be reopened.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -16,7 +16,7 @@ const content = (page) => page.getByRole("textbox", { name: "Content", exact: tr
 const discard = (page) => page.getByRole("dialog", { name: "Discard draft" });
 const button = (of, name) => of.getByRole("button", { name, exact: true });
 
-test("a duplicate leaves a new configuration alone that is not finished", async () => {
+test("duplicating a config keeps an unfinished new config", async () => {
   await world.server.publish("origin.yaml", "of: origin\n", { type: "yaml" });
   const { page, close } = await world.enter("/console/configs?q=origin");
   await page.getByRole("link", { name: "New configuration" }).click();
@@ -26,7 +26,7 @@ test("a duplicate leaves a new configuration alone that is not finished", async 
   await page.getByRole("link", { name: "origin.yaml" }).click();
   await button(page, "Duplicate").click();
   await content(page).getByText("origin").waitFor();
-  // Enter in a field publishes nothing.
+  // Pressing Enter in a field does not publish.
   await page.getByLabel("Data id").fill("second.yaml");
   await page.keyboard.press("Enter");
   await page.getByRole("link", { name: "Changes" }).click();
@@ -40,7 +40,7 @@ test("a duplicate leaves a new configuration alone that is not finished", async 
   await close();
 });
 
-test("nothing that was typed is thrown away without a question", async () => {
+test("discarding a draft always needs confirmation", async () => {
   await world.server.publish("asked.txt", "old", { type: "text" });
   const { page, close } = await world.enter("/console/new");
   await page.getByLabel("Data id").fill("new.txt");
@@ -70,7 +70,7 @@ test("nothing that was typed is thrown away without a question", async () => {
   await close();
 });
 
-test("what a colleague deletes goes on being edited, and can be made anew", async () => {
+test("a draft survives a concurrent deletion and can recreate the config", async () => {
   await world.server.publish("gone.txt", "old", { type: "text", desc: "kept" });
   const { page, close } = await world.enter(place("gone.txt"));
   await write(page, editor(page, "gone.txt"), "mine");
@@ -88,7 +88,7 @@ test("what a colleague deletes goes on being edited, and can be made anew", asyn
   await close();
 });
 
-test("a draft without a name is found again in its namespace", async () => {
+test("an unnamed draft can be reopened in its namespace", async () => {
   const elsewhere = { customNamespaceId: "nameless", namespaceName: "nameless" };
   await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
   const { page, close } = await world.enter("/console/new?ns=nameless");
@@ -101,14 +101,14 @@ test("a draft without a name is found again in its namespace", async () => {
   await page.getByRole("link", { name: "New configuration" }).click();
   await content(page).getByText("nameless: text").waitFor();
   assert.match(page.url(), /ns=nameless/);
-  // The address is enough.
+  // The URL alone identifies the draft.
   await page.reload();
   await logIn(page, NAME, PASSWORD);
   await content(page).getByText("nameless: text").waitFor();
   await close();
 });
 
-test("drafts that go out together replace nothing that one has not looked at", async () => {
+test("batch publish does not overwrite conflicts that were not reviewed", async () => {
   for (const id of ["one.txt", "two.txt"]) await world.server.publish(id, "old", { type: "text", desc: "old" });
   const { page, close } = await world.enter("/console/configs?q=.txt");
   for (const id of ["one.txt", "two.txt"]) {

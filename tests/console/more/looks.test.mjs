@@ -1,4 +1,4 @@
-// Another language, other colours, no mouse.
+// Language, theme and keyboard navigation.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -12,7 +12,7 @@ after(() => world?.end());
 
 const CONFIG = "/console/config?group=DEFAULT_GROUP&id=";
 
-test("language and colours change without a reload, and a draft stays", async () => {
+test("switching language and theme keeps the draft without a reload", async () => {
   await world.server.publish("looks.yaml", "a: 1\n", { type: "yaml" });
   const { page, close } = await world.enter(`${CONFIG}looks.yaml`, { bypassCSP: true });
   await write(page, editor(page, "looks.yaml"), "a: 2\n");
@@ -28,7 +28,7 @@ test("language and colours change without a reload, and a draft stays", async ()
   await close();
 });
 
-/** Goes on with the tabulator until something has the focus. */
+/** Presses Tab until the target has the focus. */
 async function tabTo(page, locator) {
   await locator.waitFor();
   for (let step = 0; step < 60; step++) {
@@ -49,7 +49,7 @@ test("a configuration is found, changed and published with the keyboard alone", 
   await tabTo(page, editor(page, "keys.txt"));
   await page.keyboard.press("Control+a");
   await page.keyboard.type("new");
-  // The tabulator indents until one has said that one leaves.
+  // Tab indents until the user presses Escape.
   await page.keyboard.press("Escape");
   await page.keyboard.press("Tab");
   await page.keyboard.press("Control+s");

@@ -1,4 +1,4 @@
-// Many configurations: sorted, scrolled, picked, taken out as an archive and brought back.
+// Config lists: sorting, scrolling, selection, export and import.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -14,7 +14,7 @@ after(() => world?.end());
 
 const namespace = (id) => world.server.ask("POST", "/v3/console/core/namespace", { customNamespaceId: id, namespaceName: id });
 
-test("of a hundred thousand configurations only those in sight are drawn", async () => {
+test("a list of 100,000 configs renders only the visible rows", async () => {
   await namespace("many");
   await world.server.fill("many", 100_000);
   const { page, close } = await world.enter("/console/configs?ns=many");
@@ -24,7 +24,7 @@ test("of a hundred thousand configurations only those in sight are drawn", async
   await page.locator(".scroll").evaluate((element) => element.scrollTo(0, element.scrollHeight));
   await page.getByRole("link", { name: "item-099999" }).click();
   await editor(page, "item-099999").getByText("item-099999").waitFor();
-  // Who goes back is where he was.
+  // Going back restores the scroll position.
   await page.getByRole("main").getByRole("link", { name: "Configurations" }).click();
   await page.getByRole("link", { name: "item-099999" }).waitFor();
   await page.getByRole("searchbox", { name: "Data id" }).fill("M-04242");
@@ -37,7 +37,7 @@ test("of a hundred thousand configurations only those in sight are drawn", async
   await close();
 });
 
-test("a selection is exported, and imported after a look at what it changes", async () => {
+test("a selection can be exported, and imported after a preview", async () => {
   for (const id of ["from", "into"]) await namespace(id);
   const put = (id, content, namespaceId) => world.server.publish(id, content, { type: "yaml", namespaceId });
   for (const id of ["a.yaml", "b.yaml", "c.yaml"]) await put(id, `of: ${id}\n`, "from");
@@ -76,7 +76,7 @@ test("a selection is exported, and imported after a look at what it changes", as
   await close();
 });
 
-test("a list is sorted by what its heads say, and the other way round", async () => {
+test("column headers sort the list in both directions", async () => {
   await namespace("sorted");
   for (const [id, groupName] of [["b", "A"], ["a", "B"], ["c", "A"]]) {
     await world.server.publish(id, id, { type: "text", groupName, namespaceId: "sorted" });
@@ -95,7 +95,7 @@ test("a list is sorted by what its heads say, and the other way round", async ()
   await head("Data id").getByRole("button").click();
   await shows("c", "b", "a");
   assert.equal(await head("Data id").getAttribute("aria-sort"), "descending");
-  // The address has all of it, filters included.
+  // The URL holds the sort order and the filters.
   await page.getByRole("searchbox", { name: "Data id" }).fill("a");
   await page.getByText("3 in all").waitFor();
   await page.getByRole("searchbox", { name: "Data id" }).fill("b");

@@ -1,4 +1,4 @@
-// A version that some clients are given before all others.
+// Gray releases.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -30,7 +30,7 @@ async function releaseToOne(id) {
   return { page, clients, close };
 }
 
-test("a gray release goes to the clients that were picked, then to all", async () => {
+test("a gray release reaches the selected clients, and all clients after promotion", async () => {
   const { page, clients, close } = await releaseToOne("extended.txt");
   await page.getByRole("button", { name: "Give it to all" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Publish" }).click();
@@ -41,11 +41,11 @@ test("a gray release goes to the clients that were picked, then to all", async (
   await close();
 });
 
-test("clients are listed with who is behind", async () => {
+test("the client list shows outdated clients", async () => {
   await world.server.publish("behind.txt", "new", { type: "text" });
   const clients = [await listen(world.server, "behind.txt", "10.3.0.1"), await listen(world.server, "behind.txt", "10.3.0.2")];
   const { page, close } = await world.enter("/console/configs?q=behind");
-  // One that polls has what is new too soon to be seen without it.
+  // A long-polling client updates too quickly to be observed as outdated.
   await page.route("**/quorate/v1/configs/clients?*", async (route) => {
     const response = await route.fetch();
     const told = await response.json();
@@ -61,7 +61,7 @@ test("clients are listed with who is behind", async () => {
   await Promise.all(clients.map((it) => it.stop()));
 });
 
-test("a gray release is ended", async () => {
+test("a gray release can be stopped", async () => {
   const { page, clients, close } = await releaseToOne("ended.txt");
   await page.getByRole("button", { name: "End it" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "End it" }).click();

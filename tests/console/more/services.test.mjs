@@ -1,4 +1,4 @@
-// What is found from anywhere, and services: several instances changed at once, and who subscribed.
+// Global search, bulk instance edits and subscribers.
 
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
@@ -20,7 +20,7 @@ async function register(serviceName) {
   }
 }
 
-test("a service is found from any page by its name, and by where an instance is", async () => {
+test("search finds a service by name or instance address from any page", async () => {
   await register("catalog");
   const [port] = world.server.ports;
   const { page, close } = await world.enter("/console/cluster");
@@ -34,7 +34,7 @@ test("a service is found from any page by its name, and by where an instance is"
   await close();
 });
 
-test("a content with many lines that fit says so, and leads to the next", async () => {
+test("search links to further matches when many lines match", async () => {
   const lines = Array.from({ length: 20 }, (_, at) => `key-${at}=needle`);
   await world.server.publish("haystack.properties", lines.join("\n"), { type: "properties" });
   const { page, close } = await world.enter("/console/search?q=needle");
@@ -46,7 +46,7 @@ test("a content with many lines that fit says so, and leads to the next", async 
   await close();
 });
 
-test("several instances are weighed and tagged at once", async () => {
+test("weight and metadata can be set on several instances at once", async () => {
   await register("cart");
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=cart");
   await page.getByRole("checkbox", { name: "All" }).check();
@@ -65,9 +65,9 @@ test("several instances are weighed and tagged at once", async () => {
   await close();
 });
 
-test("who subscribed to a service is listed", async (context) => {
+test("a service's subscribers are listed", async (context) => {
   await register("prices");
-  // Clients of the first generation are told by UDP.
+  // Nacos 1.x clients subscribe with a UDP port.
   const socket = createSocket("udp4").bind(0, "127.0.0.1");
   context.after(() => socket.close());
   await once(socket, "listening");

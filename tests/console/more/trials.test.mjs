@@ -1,4 +1,4 @@
-// A gray release beside what colleagues publish meanwhile: nothing goes live that nobody has compared with it.
+// Gray releases with concurrent publishes: no version is overwritten without a review.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -10,7 +10,7 @@ let world;
 before(async () => (world = await begin()));
 after(() => world?.end());
 
-/** Asks for a release to one of two clients, and leaves it to be published. */
+/** Prepares a gray release for one of two clients, without publishing it. */
 async function asked(id, content, change = async () => undefined) {
   await world.server.publish(id, "a: 1\nb: 1\n", { type: "text", desc: "old words", configTags: "t1" });
   const clients = [await listen(world.server, id, "10.4.0.1"), await listen(world.server, id, "10.4.0.2")];
@@ -28,7 +28,7 @@ const publish = (page) => review(page).getByRole("button", { name: "Publish" }).
 const theirs = (id, content) =>
   world.server.publish(id, content, { type: "text", desc: "old words", configTags: "t1" });
 
-test("what a colleague publishes during a gray release is shown before that goes to all", async () => {
+test("promotion shows a version published during the gray release", async () => {
   const { page, clients, end } = await asked("tried.yaml", "a: 2\nb: 1\n", async (to) => {
     await to.getByLabel("Format").selectOption("yaml");
     await to.getByLabel("Description").fill("new words");
@@ -41,9 +41,9 @@ test("what a colleague publishes during a gray release is shown before that goes
   await page.getByRole("button", { name: "Give it to all" }).click();
   await review(page).getByText("published another version").waitFor();
   await review(page).getByText("b: COLLEAGUE").waitFor();
-  // What a release has no place for comes along.
+  // Metadata edits, which a gray release cannot hold, are included.
   await review(page).getByText("new words").waitFor();
-  // They publish once more while one thinks.
+  // The other user publishes again while the review is open.
   await theirs("tried.yaml", "a: 1\nb: AGAIN\n");
   await publish(page);
   await review(page).getByText("b: AGAIN").waitFor();
@@ -55,14 +55,14 @@ test("what a colleague publishes during a gray release is shown before that goes
   const { type, desc, configTags } = await world.live("tried.yaml");
   assert.deepEqual([type, desc, configTags], ["yaml", "new words", "t1"]);
   assert.equal(await page.getByRole("button", { name: "Review and publish" }).count(), 0);
-  // Undoing it is a look at what is live by then.
+  // Undo opens a review against the current live version.
   await theirs("tried.yaml", "a: 3\n");
   await page.getByRole("button", { name: "Undo" }).click();
   await review(page).getByText("published another version").waitFor();
   await end();
 });
 
-test("a gray release is not begun over what nobody has seen", async () => {
+test("a gray release does not start after an unreviewed concurrent publish", async () => {
   const { page, clients, end } = await asked("unseen.txt", "mine");
   await review(page).getByText("mine").waitFor();
   await theirs("unseen.txt", "theirs");
@@ -73,7 +73,7 @@ test("a gray release is not begun over what nobody has seen", async () => {
   await end();
 });
 
-test("another release than the one that was looked at neither ends nor goes to all", async () => {
+test("a gray release that was replaced after review is neither stopped nor promoted", async () => {
   const { page, end } = await asked("replaced.txt", "mine");
   await publish(page);
   await page.getByRole("button", { name: "End it" }).click();
@@ -94,7 +94,7 @@ test("another release than the one that was looked at neither ends nor goes to a
   await end();
 });
 
-test("clients with a gray release are not counted among those that have what is live", async () => {
+test("gray release clients are not counted as having the live version", async () => {
   const { page, clients, end } = await asked("counted.txt", "trial");
   await publish(page);
   await clients[0].has("trial");

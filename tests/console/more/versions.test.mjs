@@ -1,4 +1,4 @@
-// What the history of a configuration shows: the version that the address names, and all that a change was.
+// Config history: version links and metadata differences.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -12,7 +12,7 @@ after(() => world?.end());
 const place = (id) => `/console/config?group=DEFAULT_GROUP&id=${id}&tab=history`;
 const shown = (page, id, text) => editor(page, id).last().getByText(text, { exact: true }).waitFor();
 
-test("the address of an old version shows that version, however old", async () => {
+test("a version's URL opens that version beyond the first history page", async () => {
   for (let at = 1; at <= 70; at++) await world.server.publish("deep.txt", `version ${at}`, { type: "text" });
   const { page, close } = await world.enter(place("deep.txt"));
   await page.getByRole("button", { name: "Older" }).click();
@@ -23,7 +23,7 @@ test("the address of an old version shows that version, however old", async () =
   const other = await world.enter(address);
   await shown(other.page, "deep.txt", "version 5");
   await other.close();
-  // One that is not kept any more is not said to be what is live.
+  // An expired version is not presented as the live version.
   const gone = await world.enter(`${place("deep.txt")}&v=999999999`);
   await gone.page.getByText("There is no such page.").waitFor();
   await gone.page.getByText("live now").click();
@@ -31,7 +31,7 @@ test("the address of an old version shows that version, however old", async () =
   await gone.close();
 });
 
-test("a change of format, description or tags alone can be seen", async () => {
+test("history shows metadata-only changes", async () => {
   await world.server.publish("about.txt", "same", { type: "text", desc: "one" });
   await world.server.publish("about.txt", "same", { type: "yaml", desc: "two", configTags: "three" });
   const { page, close } = await world.enter(place("about.txt"));
@@ -46,7 +46,7 @@ test("a change of format, description or tags alone can be seen", async () => {
   await close();
 });
 
-test("a gray release is seen from the list of changes, and restored without the rest", async () => {
+test("a gray release opens from the Changes page and restores only its content", async () => {
   const key = { dataId: "tried.txt", groupName: "DEFAULT_GROUP" };
   const release = (content) =>
     world.server.ask("POST", "/v3/console/cs/config", { ...key, content }, { betaIps: "10.5.0.1" });
@@ -79,7 +79,7 @@ test("a gray release is seen from the list of changes, and restored without the 
   await close();
 });
 
-test("undoing, and comparing namespaces, tells of more than contents", async () => {
+test("undo and namespace comparison show metadata differences", async () => {
   const elsewhere = { customNamespaceId: "told", namespaceName: "told" };
   await world.server.ask("POST", "/v3/console/core/namespace", elsewhere);
   await world.server.publish("told.txt", "same", { type: "text", desc: "one" });

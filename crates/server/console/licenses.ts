@@ -1,4 +1,4 @@
-// The licences of the packages whose code is in the built files, as one text.
+// Collects the licenses of the bundled packages into one text.
 
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -11,23 +11,23 @@ interface Manifest {
 
 const MANIFEST = "package.json";
 
-/** The folder of the package that a module belongs to. */
+/** Returns the directory of the package that contains a module. */
 function packageOf(module: string): string | undefined {
   const inside = module.match(/^\0?(.*\/node_modules\/(?:@[^/]+\/)?[^/]+)\//);
   return inside?.[1];
 }
 
-function licenceIn(folder: string): string {
+function readLicense(folder: string): string {
   const name = readdirSync(folder).find((file) => /^licen[cs]e/i.test(file));
   return name === undefined ? "" : readFileSync(join(folder, name), "utf8").trim();
 }
 
 /**
- * One part for each licence text, headed by the packages that it is of.
+ * Returns one section per distinct license text, headed by the packages that use it.
  *
- * @throws when a package comes without a licence
+ * @throws if a package has no license file
  */
-export function licencesOf(modules: Iterable<string>): string {
+export function collectLicenses(modules: Iterable<string>): string {
   const folders = new Set<string>();
   for (const module of modules) {
     const folder = packageOf(module);
@@ -36,7 +36,7 @@ export function licencesOf(modules: Iterable<string>): string {
   const packages = new Map<string, string[]>();
   for (const folder of folders) {
     const manifest = JSON.parse(readFileSync(join(folder, MANIFEST), "utf8")) as Manifest;
-    const text = licenceIn(folder) || licenceIn(dirname(folder));
+    const text = readLicense(folder) || readLicense(dirname(folder));
     if (text === "") throw new Error(`${manifest.name} comes without its licence`);
     const title = `${manifest.name} ${manifest.version} (${manifest.license})`;
     packages.set(text, [...(packages.get(text) ?? []), title]);

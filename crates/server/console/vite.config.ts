@@ -1,17 +1,17 @@
-// Builds the console into files with fixed names. Their address has a hash of what is in them, so that a
-// browser may keep them for good; the server reads it from index.html.
+// Builds the console into files with fixed names. Their URL prefix contains a content hash, so browsers can cache them
+// indefinitely. The server reads the prefix from index.html.
 
 import { createHash } from "node:crypto";
 import { defineConfig, type Plugin } from "vite";
 
-import { licencesOf } from "./licenses.ts";
+import { collectLicenses } from "./licenses.ts";
 
 const SERVER = process.env.QUORATE_SERVER ?? "http://127.0.0.1:8848";
 
-/** Below which the files are, until it is known what is in them. */
-const PLACE = "/console/-/HASH/";
+/** Placeholder URL prefix, replaced once the content hash is known. */
+const PLACEHOLDER_BASE = "/console/-/HASH/";
 
-/** Writes the licences, and into the page where its files are. */
+/** Emits LICENSES.txt and inserts the content hash into asset URLs. */
 function page(): Plugin {
   return {
     name: "page",
@@ -21,22 +21,22 @@ function page(): Plugin {
       this.emitFile({
         type: "asset",
         fileName: "LICENSES.txt",
-        source: licencesOf([...this.getModuleIds()]),
+        source: collectLicenses([...this.getModuleIds()]),
       });
       const hash = createHash("sha256");
       const files = Object.values(bundle).toSorted((a, b) => (a.fileName < b.fileName ? -1 : 1));
       for (const file of files) hash.update(file.fileName).update(file.type === "chunk" ? file.code : file.source);
-      const place = `/console/-/${hash.digest("hex").slice(0, 16)}/`;
+      const base = `/console/-/${hash.digest("hex").slice(0, 16)}/`;
       for (const file of files) {
-        if (file.type === "chunk") file.code = file.code.replaceAll(PLACE, place);
-        else if (file.fileName === "index.html") file.source = String(file.source).replaceAll(PLACE, place);
+        if (file.type === "chunk") file.code = file.code.replaceAll(PLACEHOLDER_BASE, base);
+        else if (file.fileName === "index.html") file.source = String(file.source).replaceAll(PLACEHOLDER_BASE, base);
       }
     },
   };
 }
 
 export default defineConfig(({ command }) => ({
-  base: command === "build" ? PLACE : "/console/",
+  base: command === "build" ? PLACEHOLDER_BASE : "/console/",
   publicDir: false,
   plugins: [page()],
   build: {

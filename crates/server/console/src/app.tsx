@@ -1,11 +1,11 @@
-// What is around every page: where one is, who one is, and a login in front of it where one is needed.
+// The application shell: navigation, account menu, the current page, and the login form when it is required.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { textOf } from "./api/client.ts";
-import { followServer, isFollowing } from "./api/events.ts";
-import { begin } from "./api/server.ts";
+import { errorMessage } from "./api/client.ts";
+import { pollEvents, isEventFeedReady } from "./api/events.ts";
+import { loadAuthState } from "./api/server.ts";
 import { AccessPage } from "./pages/access/access.tsx";
 import { Account } from "./pages/access/account.tsx";
 import { ChangesPage } from "./pages/config/changes.tsx";
@@ -15,18 +15,18 @@ import { ConfigPage } from "./pages/config/detail.tsx";
 import { ConfigsPage } from "./pages/config/list.tsx";
 import { Login } from "./pages/access/login.tsx";
 import { NamespacesPage } from "./pages/cluster/namespaces.tsx";
-import { NewPage } from "./pages/config/create.tsx";
+import { CreateConfigPage } from "./pages/config/create.tsx";
 import { SearchPage } from "./pages/search.tsx";
 import { ServicePage } from "./pages/naming/detail.tsx";
 import { ServicesPage } from "./pages/naming/list.tsx";
 import { drafts } from "./drafts.ts";
-import { Told } from "./components/field.tsx";
+import { EmptyState } from "./components/field.tsx";
 import { Icon } from "./components/icon.tsx";
-import { Notices } from "./components/load_state.tsx";
-import { Switcher } from "./components/namespace_switcher.tsx";
-import { asked, go, href, namespace, page, type PageName } from "./router.ts";
+import { Toasts } from "./components/toast.tsx";
+import { NamespaceSwitcher } from "./components/namespace_switcher.tsx";
+import { queryParam, navigate, href, namespace, page, type PageName } from "./router.ts";
 import { stage, user } from "./session.ts";
-import { language, say } from "./i18n.ts";
+import { language, t } from "./i18n.ts";
 
 const TABS = [
   { to: "configs", name: "configurations", has: ["configs", "config", "new"] },
@@ -37,20 +37,20 @@ const TABS = [
   { to: "access", name: "access", has: ["access"] },
 ] as const satisfies { to: PageName; name: string; has: PageName[] }[];
 
-function Open(): JSX.Element {
-  const key = { namespace: namespace.value, group: asked("group"), id: asked("id") };
-  const service = { namespace: key.namespace, group: key.group, name: asked("name") };
+function CurrentPage(): JSX.Element {
+  const key = { namespace: namespace.value, group: queryParam("group"), id: queryParam("id") };
+  const service = { namespace: key.namespace, group: key.group, name: queryParam("name") };
   switch (page.value) {
     case "configs":
       return <ConfigsPage />;
     case "config":
-      return <ConfigPage key={JSON.stringify(key)} of={key} />;
+      return <ConfigPage key={JSON.stringify(key)} configKey={key} />;
     case "new":
-      return <NewPage key={namespace.value} />;
+      return <CreateConfigPage key={namespace.value} />;
     case "services":
       return <ServicesPage />;
     case "service":
-      return <ServicePage key={JSON.stringify(service)} of={service} />;
+      return <ServicePage key={JSON.stringify(service)} serviceKey={service} />;
     case "changes":
       return <ChangesPage />;
     case "compare":
@@ -64,7 +64,7 @@ function Open(): JSX.Element {
     case "cluster":
       return <ClusterPage />;
     case undefined:
-      return <Told text={say("nothingThere")} />;
+      return <EmptyState text={t("pageNotFound")} />;
   }
 }
 
@@ -73,14 +73,14 @@ function Tabs(): JSX.Element {
   const open = page.value;
   const hasDrafts = Object.keys(drafts.value).length > 0;
   useEffect(() => {
-    // On a phone some are out of sight.
+    // On a phone, the active tab can be scrolled out of view.
     tabs.current?.querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
   }, [open]);
   return (
-    <nav aria-label={say("menu")} ref={tabs}>
+    <nav aria-label={t("menu")} ref={tabs}>
       {TABS.map(({ to, name, has }) => (
         <a key={to} href={href(to)} aria-current={has.some((it) => it === open) ? "page" : undefined}>
-          {say(name)}
+          {t(name)}
           {to === "changes" && hasDrafts && <span class="mark">{Object.keys(drafts.value).length}</span>}
         </a>
       ))}
@@ -92,64 +92,64 @@ export function App(): JSX.Element {
   const [error, setError] = useState("");
   const start = () => {
     setError("");
-    begin().catch((why: unknown) => setError(textOf(why)));
+    loadAuthState().catch((cause: unknown) => setError(errorMessage(cause)));
   };
   useEffect(start, []);
-  // A page that stands behind a login is not waited for.
-  const isIn = stage.value === "open" || stage.value === "in";
+  // Start polling only after login: pages wait for the first event response before they render.
+  const isAuthenticated = stage.value === "open" || stage.value === "in";
   useEffect(() => {
-    if (isIn) void followServer();
-  }, [isIn]);
+    if (isAuthenticated) void pollEvents();
+  }, [isAuthenticated]);
   useEffect(() => {
-    const seek = (event: KeyboardEvent) => {
-      // In the editor some of these keys delete.
+    const openSearch = (event: KeyboardEvent) => {
+      // In the editor, Ctrl+K and Ctrl+Shift+K can be deletion shortcuts.
       if (event.defaultPrevented || event.shiftKey) return;
       if (event.key.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey)) return;
       event.preventDefault();
-      go(href("search"));
+      navigate(href("search"));
     };
-    addEventListener("keydown", seek);
-    return () => removeEventListener("keydown", seek);
+    addEventListener("keydown", openSearch);
+    return () => removeEventListener("keydown", openSearch);
   }, []);
   useEffect(() => {
     document.documentElement.lang = language.value === "zh" ? "zh-CN" : "en";
     const tab = TABS.find(({ has }) => has.some((it) => it === page.value))?.name ?? "search";
-    document.title = `${asked("id") || asked("name") || say(tab)} · Quorate`;
+    document.title = `${queryParam("id") || queryParam("name") || t(tab)} · Quorate`;
   });
   if (stage.value === "unknown") {
     return error === "" ? (
       <div class="told waits" role="status" />
     ) : (
-      <Told text={error}>
+      <EmptyState text={error}>
         <button type="button" class="button" onClick={start}>
-          {say("retry")}
+          {t("retry")}
         </button>
-      </Told>
+      </EmptyState>
     );
   }
-  // A page that was open stays as it is behind the login.
+  // When a session expires, the page stays mounted behind the login dialog and keeps its state.
   const isOpen = stage.value !== "closed" || user.value !== "";
   if (!isOpen) return <Login />;
   return (
     <>
       <a class="skip" href="#content">
-        {say("skip")}
+        {t("skip")}
       </a>
       <header class="top">
         <a class="brand" href={href("configs")}>
           Quorate
         </a>
-        <Switcher key={`of ${user.value}`} />
+        <NamespaceSwitcher key={`of ${user.value}`} />
         <Tabs />
-        <a class="quiet square" href={href("search")} aria-label={say("search")} title="Ctrl+K">
+        <a class="quiet square" href={href("search")} aria-label={t("search")} title="Ctrl+K">
           <Icon name="search" />
         </a>
         <Account />
       </header>
       <main id="content" tabIndex={-1}>
-        {isFollowing.value && <Open key={user.value} />}
+        {isEventFeedReady.value && <CurrentPage key={user.value} />}
       </main>
-      <Notices />
+      <Toasts />
       {stage.value === "closed" && <Login />}
     </>
   );

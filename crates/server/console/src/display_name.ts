@@ -1,10 +1,10 @@
-// How people are called who did something.
+// Display names of users and authors.
 
-/** Names of users who have no password here have a space: the issuer stands before it. */
-export const isOfIssuer = (user: string): boolean => user.includes(" ");
+/** Returns whether the user comes from an external identity provider. Such names have the form "issuer name". */
+export const isExternalUser = (user: string): boolean => user.includes(" ");
 
-/** Without what tells one from all others at an issuer, which stands behind the name. */
-export const called = (user: string): string => user.replace(/^(\S+ .+) \([^()]+\)$/, "$1");
+/** Removes the trailing "(subject)" from an external user's name. */
+export const displayName = (user: string): string => user.replace(/^(\S+ .+) \([^()]+\)$/, "$1");
 
-/** Who wrote something; where nobody logs in, from where. */
-export const author = ({ user, address }: { user: string; address: string }): string => called(user) || address;
+/** Returns the author's display name, or the client address for an anonymous write. */
+export const author = ({ user, address }: { user: string; address: string }): string => displayName(user) || address;

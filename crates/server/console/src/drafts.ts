@@ -1,17 +1,18 @@
-// Contents that were changed and not published yet. They survive a reload, and go with the tab.
+// Unpublished edits. They are saved in sessionStorage, so they survive a reload but not closing the tab.
 
 import { signal } from "@preact/signals";
 
-import type { Config, Key, Wanted } from "./api/configs.ts";
+import type { Config, ConfigKey, ConfigVersion } from "./api/configs.ts";
+import { onSessionEvent } from "./session.ts";
 
 const FIELDS = ["content", "type", "description", "tags"] as const;
 
-export interface Draft extends Wanted {
-  /** md5 of what was live when it was begun; empty when nothing was. */
+export interface Draft extends ConfigVersion {
+  /** MD5 of the live content when editing began. Empty for a new config. */
   base: string;
-  /** What is wanted of it over what is live; absent: all. */
+  /** The fields that the user edited. If absent, all fields count as edited. */
   changed?: (typeof FIELDS)[number][];
-  /** Where one goes that is nowhere yet. */
+  /** Group and data ID of a config that does not exist yet. */
   to?: { group: string; id: string };
 }
 
@@ -20,24 +21,24 @@ export function draftOf(live: Config): Draft {
   return { content, type, description, tags, application, encryptedDataKey, others, base: md5 };
 }
 
-/** Tells what was changed in a draft. */
-export const compared = (draft: Draft, live: Config | undefined): Draft => ({
+/** Returns the draft with `changed` set to the fields that differ from the live config. */
+export const withChangedFields = (draft: Draft, live: Config | undefined): Draft => ({
   ...draft,
   changed: FIELDS.filter((name) => draft[name] !== live?.[name]),
 });
 
-/** A draft with all that was not changed in it as it is live: somebody else may have changed that. */
-export function over(live: Config | undefined, draft: Draft): Draft {
+/** Applies the edited fields on top of the live config, so that another user's changes to other fields are kept. */
+export function rebaseDraft(live: Config | undefined, draft: Draft): Draft {
   if (live === undefined || draft.changed === undefined) return draft;
   const { base, changed } = draft;
   return { ...draftOf(live), ...Object.fromEntries(changed.map((name) => [name, draft[name]])), base, changed };
 }
 
 const PREFIX = "quorate.draft.";
-/** A large content is not written with each letter. */
-const PAUSE_MS = 300;
+/** Avoids saving a large content on every keystroke. */
+const SAVE_DEBOUNCE_MS = 300;
 
-function read(): Record<string, Draft> {
+function loadDrafts(): Record<string, Draft> {
   const found: Record<string, Draft> = {};
   try {
     for (const name of Object.keys(sessionStorage)) {
@@ -45,66 +46,68 @@ function read(): Record<string, Draft> {
       if (text !== null) found[name.slice(PREFIX.length)] = JSON.parse(text) as Draft;
     }
   } catch {
-    // Nothing can be kept in this browser.
+    // Storage is unavailable or a saved draft is malformed.
   }
   return found;
 }
 
-/** By the key of the configuration. */
-export const drafts = signal(read());
+/** All drafts, by `draftKey`. */
+export const drafts = signal(loadDrafts());
 
-const unwritten = new Set<string>();
-/** Those that a reload would lose. */
-const unkept = new Set<string>();
+const dirtyKeys = new Set<string>();
+/** Drafts that could not be saved, which a reload would lose. */
+const unsavedKeys = new Set<string>();
 let timer = 0;
 
-function write(): void {
-  for (const key of unwritten) {
+function saveDrafts(): void {
+  for (const key of dirtyKeys) {
     const draft = drafts.peek()[key];
     try {
-      unkept.delete(key);
-      // Where there is no room for it, an older copy must not come back in its place.
+      unsavedKeys.delete(key);
+      // Remove the old copy first, so that it is not restored if the new one exceeds the quota.
       sessionStorage.removeItem(PREFIX + key);
       if (draft !== undefined) sessionStorage.setItem(PREFIX + key, JSON.stringify(draft));
     } catch {
-      // Too large, or not allowed: it is in the memory of the page.
-      if (draft !== undefined) unkept.add(key);
+      // The quota is exceeded or storage is disabled. The draft remains in memory.
+      if (draft !== undefined) unsavedKeys.add(key);
     }
   }
-  unwritten.clear();
+  dirtyKeys.clear();
 }
-addEventListener("pagehide", write);
+addEventListener("pagehide", saveDrafts);
 addEventListener("beforeunload", (event) => {
-  write();
-  if (unkept.size > 0) event.preventDefault();
+  saveDrafts();
+  if (unsavedKeys.size > 0) event.preventDefault();
 });
 
 export const draftKey = (namespace: string, group: string, id: string): string =>
   [namespace, group, id].map(encodeURIComponent).join("/");
 
-/** What a draft is for; `undefined` where it is for something new that has no name yet. */
-export function placeOf(key: string, { to }: Draft): Key | undefined {
+/** Returns the config that a draft belongs to, or `undefined` for a new config without a data ID. */
+export function draftTarget(key: string, { to }: Draft): ConfigKey | undefined {
   const [namespace = "", group = "", id = ""] = key.split("/").map(decodeURIComponent);
   if (group !== "") return { namespace, group, id };
   return to === undefined || to.id === "" ? undefined : { namespace, ...to };
 }
 
-/** The draft of a new configuration of this name, or the last one where none is given yet. */
+/** Returns the draft key for a new config with this name. If `id` is empty, the namespace's last such draft matches. */
 export function newDraftKey(namespace: string, group: string, id: string): string {
-  const isWanted = ([key, { to }]: [string, Draft]) =>
+  const matches = ([key, { to }]: [string, Draft]) =>
     key.startsWith(draftKey(namespace, "", "")) && (id === "" || (to?.id === id && to.group === group));
-  return Object.entries(drafts.peek()).findLast(isWanted)?.[0] ?? draftKey(namespace, "", `${group}/${id}`);
+  return Object.entries(drafts.peek()).findLast(matches)?.[0] ?? draftKey(namespace, "", `${group}/${id}`);
 }
 
 export function setDraft(key: string, draft: Draft | undefined): void {
   const { [key]: _, ...others } = drafts.peek();
   drafts.value = draft === undefined ? others : { ...others, [key]: draft };
-  unwritten.add(key);
+  dirtyKeys.add(key);
   clearTimeout(timer);
-  timer = window.setTimeout(write, PAUSE_MS);
+  timer = window.setTimeout(saveDrafts, SAVE_DEBOUNCE_MS);
 }
 
-export function dropDrafts(): void {
+function clearDrafts(): void {
   for (const key of Object.keys(drafts.peek())) setDraft(key, undefined);
-  write();
+  saveDrafts();
 }
+
+onSessionEvent("draftsOrphaned", clearDrafts);

@@ -1,12 +1,11 @@
-// Every word that the console says, in English and Chinese beside each other: one without the other does not
-// compile. `{name}` stands for a value.
+// All user-visible text, in English and Chinese. A missing translation is a type error. `{name}` is a placeholder.
 
 import { computed, signal } from "@preact/signals";
 
-import { keep, kept } from "./preferences.ts";
+import { savePreference, loadPreference } from "./preferences.ts";
 
-const WORDS = {
-  // Everywhere
+const MESSAGES = {
+  // Common
   configurations: ["Configurations", "配置"],
   services: ["Services", "服务"],
   cluster: ["Cluster", "集群"],
@@ -30,18 +29,18 @@ const WORDS = {
   actions: ["Actions", "操作"],
   address: ["Address", "地址"],
   application: ["Application", "应用"],
-  noAnswer: ["The server does not answer.", "服务器没有响应。"],
+  noResponse: ["The server does not answer.", "服务器没有响应。"],
   forbidden: ["Your user may not do this.", "当前用户没有此权限。"],
   forbiddenAdmin: ["Only administrators may do this.", "仅管理员可执行此操作。"],
   lacks: [
     "Your user may not do this: it has no right to {action} {resource}.",
     "当前用户没有此权限：无权{action} {resource}。",
   ],
-  noRights: [
+  noPermissions: [
     "Your user has no rights here yet: an administrator can give it a role.",
     "当前用户尚无任何权限：请联系管理员分配角色。",
   ],
-  atNode: [
+  localhostOnly: [
     "Nobody has to log in to this cluster, so this is for who is on a node's own machine. To do it from here, let rights count: quorate auth enforce.",
     "此集群无需登录，因此该操作只能在节点本机上进行。若要从其他机器操作，请启用权限控制：quorate auth enforce。",
   ],
@@ -49,7 +48,7 @@ const WORDS = {
     "This server has another release of the console. Drafts are kept when you reload.",
     "服务器上的控制台版本已更新。重新加载后草稿会保留。",
   ],
-  nothingThere: ["There is no such page.", "页面不存在。"],
+  pageNotFound: ["There is no such page.", "页面不存在。"],
   language: ["中文", "EN"],
   toDark: ["Dark colours", "深色外观"],
   toLight: ["Light colours", "浅色外观"],
@@ -71,19 +70,19 @@ const WORDS = {
   logIn: ["Log in", "登录"],
   logOut: ["Log out", "退出登录"],
   leavesDrafts: ["Drafts that are discarded with it: {n}", "将丢弃的草稿：{n}"],
-  myRights: ["What may I do?", "我的权限"],
+  myPermissions: ["What may I do?", "我的权限"],
   user: ["User", "用户名"],
   password: ["Password", "密码"],
-  loginEnded: [
-    "Your login has ended. Log in again to go on where you were.",
-    "登录已过期。重新登录后可从原处继续。",
-  ],
+  loginEnded: ["Your login has ended. Log in again to go on where you were.", "登录已过期。重新登录后可从原处继续。"],
   wrongLogin: ["User or password is wrong.", "用户名或密码错误。"],
   logInAt: ["Log in with {name}", "使用 {name} 登录"],
   orPassword: ["or", "或"],
   loggingIn: ["Logging in…", "正在登录…"],
-  notLetIn: ["You were not let in: {why}", "未能登录：{why}"],
-  begunElsewhere: ["This login was not begun in this tab. Log in again.", "此次登录不是在本标签页中发起的。请重新登录。"],
+  loginDenied: ["You were not let in: {why}", "未能登录：{why}"],
+  begunElsewhere: [
+    "This login was not begun in this tab. Log in again.",
+    "此次登录不是在本标签页中发起的。请重新登录。",
+  ],
   otherUser: ["Somebody else has logged in meanwhile: this was not done.", "已有其他用户登录：操作未执行。"],
   changePassword: ["Change password", "修改密码"],
   newPassword: ["New password", "新密码"],
@@ -91,7 +90,7 @@ const WORDS = {
   passwordsDiffer: ["The two are not the same.", "两次输入不一致。"],
   passwordChanged: ["The password is changed.", "密码已修改。"],
 
-  // List of configurations
+  // Config list
   findName: ["Data id or group", "Data ID 或分组"],
   tag: ["Tag", "标签"],
   changedAt: ["Changed", "修改时间"],
@@ -107,7 +106,7 @@ const WORDS = {
   clearFilter: ["Clear the filter", "清除筛选"],
   draft: ["Draft", "草稿"],
 
-  // Several configurations
+  // Bulk actions
   import: ["Import", "导入"],
   export: ["Export", "导出"],
   copy: ["Copy", "复制"],
@@ -121,12 +120,12 @@ const WORDS = {
   imported: ["Imported: {n}. Left as they were: {kept}.", "已导入 {n} 个，保持不变 {kept} 个。"],
   isNew: ["new", "新增"],
   isSame: ["the same", "相同"],
-  importTells: [
+  importDetail: [
     "New: {n}. Replaced: {replaced}. Left as they are: {kept}.",
     "新增 {n} 个，替换 {replaced} 个，保持不变 {kept} 个。",
   ],
 
-  // Two namespaces
+  // Namespace comparison
   compare: ["Compare namespaces", "比较命名空间"],
   compareShort: ["Compare", "比较"],
   copyFrom: ["From", "来源"],
@@ -140,14 +139,14 @@ const WORDS = {
   onlyPicked: ["Only what was selected: {n}.", "仅所选的 {n} 项。"],
   compareAll: ["Compare all", "比较全部"],
   copyMany: ["Copy {n} to {name}", "复制 {n} 项到 {name}"],
-  copyTells: ["New there: {n}. Replaced there: {replaced}.", "新增 {n} 项，替换 {replaced} 项。"],
+  copyDetail: ["New there: {n}. Replaced there: {replaced}.", "新增 {n} 项，替换 {replaced} 项。"],
   copied: ["Copied to {name}: {n}.", "已复制 {n} 项到 {name}。"],
   changedMeanwhile: [
     "Somebody has changed one of them meanwhile. Nothing was done: look at it again.",
     "其中有配置已被他人修改。未执行任何操作，请重新查看。",
   ],
 
-  // What was written
+  // Drafts and changes
   drafts: ["Your drafts", "你的草稿"],
   reviewMany: ["Review and publish all {n}", "检查并发布全部 {n} 项"],
   publishMany: ["Publish all {n}", "全部发布（{n}）"],
@@ -158,13 +157,13 @@ const WORDS = {
     "{name} 已被他人修改。未发布任何内容，请重新查看。",
   ],
   leaveDraft: ["Leave your draft of {name}?", "离开 {name} 的草稿？"],
-  leaveTells: [
+  leaveDetail: [
     "It is not published. It is kept in this tab, and found again under Changes.",
     "草稿尚未发布，会保留在此标签页中，可在“变更”中找到。",
   ],
   goTo: ["Go to {name}", "前往 {name}"],
   draftKept: ["Your draft of {name} is kept, and not published.", "{name} 的草稿已保留，尚未发布。"],
-  discardTells: ["What was written in it is lost.", "其中的修改将丢失。"],
+  discardDetail: ["What was written in it is lost.", "其中的修改将丢失。"],
   allNamespaces: ["All namespaces", "所有命名空间"],
   onlyRemoved: ["Only what is deleted", "仅已删除"],
   undoQuestion: ["Undo the change of {name}?", "撤销对 {name} 的更改？"],
@@ -180,7 +179,7 @@ const WORDS = {
   today: ["Today", "今天"],
   yesterday: ["Yesterday", "昨天"],
 
-  // One configuration
+  // Config details
   content: ["Content", "内容"],
   history: ["History", "历史"],
   clients: ["Clients", "客户端"],
@@ -193,7 +192,7 @@ const WORDS = {
   whatChanges: ["What changes", "变更内容"],
   live: ["Live", "线上版本"],
   yours: ["Yours", "你的版本"],
-  willTell: ["Clients that will be told: {n}", "将通知的客户端：{n}"],
+  clientsToNotify: ["Clients that will be told: {n}", "将通知的客户端：{n}"],
   lineEnds: ["Line ends", "换行符"],
   mixed: ["mixed", "混合"],
   mistake: ["Line {n}: {why}", "第 {n} 行：{why}"],
@@ -202,9 +201,9 @@ const WORDS = {
   grayFor: ["Clients that have another version: {n} ({who})", "使用另一版本的客户端：{n}（{who}）"],
   difference: ["Difference", "差异"],
   extend: ["Give it to all", "发布给全部"],
-  extendTells: ["All clients are given what some have already.", "所有客户端将获得部分客户端已有的版本。"],
+  extendDetail: ["All clients are given what some have already.", "所有客户端将获得部分客户端已有的版本。"],
   endGray: ["End it", "结束灰度"],
-  endTells: ["These clients are given what all others have.", "这些客户端将恢复为线上版本。"],
+  endDetail: ["These clients are given what all others have.", "这些客户端将恢复为线上版本。"],
   changedSince: ["somebody has published since this draft was begun", "草稿开始后已有人发布"],
   conflict: [
     "{who} published another version {when}. Nothing of it is overwritten: take over what you need, then publish.",
@@ -222,8 +221,8 @@ const WORDS = {
   duplicate: ["Duplicate", "另存为"],
   seeHistory: ["See its history", "查看历史"],
   removeQuestion: ["Delete {name}?", "删除 {name}？"],
-  removeTells: ["Its history stays, and any version can be restored.", "历史会保留，可恢复任意版本。"],
-  removeManyTells: ["Their history stays, and any version can be restored.", "历史会保留，可恢复任意版本。"],
+  removeDetail: ["Its history stays, and any version can be restored.", "历史会保留，可恢复任意版本。"],
+  removeManyDetail: ["Their history stays, and any version can be restored.", "历史会保留，可恢复任意版本。"],
   notRemoved: [
     "Somebody has changed or deleted it meanwhile. Nothing was deleted: look at it again.",
     "此配置已被他人修改或删除。未执行删除，请重新查看。",
@@ -294,10 +293,7 @@ const WORDS = {
   ],
   saved: ["Saved.", "已保存。"],
   clientProgram: ["Client", "客户端"],
-  protected: [
-    "So few are healthy that clients are given all.",
-    "健康实例过少，客户端会得到全部实例。",
-  ],
+  protected: ["So few are healthy that clients are given all.", "健康实例过少，客户端会得到全部实例。"],
 
   // Access
   users: ["Users", "用户"],
@@ -320,7 +316,7 @@ const WORDS = {
   mayDoWhat: ["What {name} may do", "{name} 的权限"],
   mayNothing: ["Nothing yet.", "暂无权限。"],
   mayInPart: ["A right to a namespace may be for some of its groups only.", "对命名空间的权限可能仅限于其中部分分组。"],
-  removeUserTells: ["Its tokens end at once.", "其令牌会立即失效。"],
+  removeUserDetail: ["Its tokens end at once.", "其令牌会立即失效。"],
   issuers: ["Issuers", "签发方"],
   issuer: ["Issuer", "签发方"],
   newIssuer: ["New issuer", "新增签发方"],
@@ -328,7 +324,7 @@ const WORDS = {
     "Nobody: add an OpenID Connect issuer, and people log in with the account that they have there.",
     "暂无。添加 OpenID Connect 签发方后，用户可使用其已有账号登录。",
   ],
-  vouchesFor: ["Who is meant", "适用对象"],
+  appliesTo: ["Who is meant", "适用对象"],
   login: ["login", "登录"],
   forLogin: ["People log in there by browser", "用户通过浏览器在该处登录"],
   clientId: ["Client id of this console there", "本控制台在签发方的客户端 ID"],
@@ -344,10 +340,13 @@ const WORDS = {
   ],
   audience: ["Audience of its tokens", "令牌的受众（aud）"],
   claims: ["What its token must say", "令牌须包含的声明"],
-  claimsHint: ["NAME=PATTERN, one a line, such as groups=shop or sub=*", "每行一个 名称=模式，例如 groups=shop 或 sub=*"],
+  claimsHint: [
+    "NAME=PATTERN, one a line, such as groups=shop or sub=*",
+    "每行一个 名称=模式，例如 groups=shop 或 sub=*",
+  ],
   issuerHint: ["such as https://login.example.org/realms/shop", "例如 https://login.example.org/realms/shop"],
-  removeIssuerTells: ["Whoever has come in by it is logged out at once.", "通过它登录的所有人会立即退出。"],
-  rightsDoNotCount: [
+  removeIssuerDetail: ["Whoever has come in by it is logged out at once.", "通过它登录的所有人会立即退出。"],
+  authNotEnforced: [
     "Rights do not count in this cluster yet: see quorate auth.",
     "此集群尚未启用权限控制：参见 quorate auth。",
   ],
@@ -369,10 +368,7 @@ const WORDS = {
   release: ["Release", "版本"],
   connections: ["Connections", "连接数"],
   makeLeader: ["Make leader", "设为领导者"],
-  makeLeaderTells: [
-    "{name} leads the cluster. Writes wait for a moment.",
-    "{name} 将成为领导者。写入会短暂等待。",
-  ],
+  makeLeaderDetail: ["{name} leads the cluster. Writes wait for a moment.", "{name} 将成为领导者。写入会短暂等待。"],
   handedOver: ["{name} leads.", "{name} 已成为领导者。"],
   thisNode: ["this node", "本节点"],
   revision: ["Revision", "修订号"],
@@ -402,32 +398,38 @@ const WORDS = {
   ],
 } as const satisfies Record<string, readonly [en: string, zh: string]>;
 
-export type Word = keyof typeof WORDS;
+export type MessageKey = keyof typeof MESSAGES;
 
-/** The values that a text has a place for. */
-type Places<T extends string> = T extends `${string}{${infer Name}}${infer Rest}` ? Name | Places<Rest> : never;
+/** The placeholder names in a message. */
+type Placeholders<T extends string> = T extends `${string}{${infer Name}}${infer Rest}`
+  ? Name | Placeholders<Rest>
+  : never;
 type IfSame<A, B, T> = [A] extends [B] ? ([B] extends [A] ? T : never) : never;
 
-/** A text that says less in one of the languages does not fit. */
-type Complete<T extends readonly [string, string]> = IfSame<Places<T[0]>, Places<T[1]>, readonly [string, string]>;
-const SPOKEN: { [W in Word]: Complete<(typeof WORDS)[W]> } = WORDS;
+/** Resolves to `never` unless both translations have the same placeholders. */
+type Complete<T extends readonly [string, string]> = IfSame<
+  Placeholders<T[0]>,
+  Placeholders<T[1]>,
+  readonly [string, string]
+>;
+const CHECKED_MESSAGES: { [W in MessageKey]: Complete<(typeof MESSAGES)[W]> } = MESSAGES;
 
 export type Language = "en" | "zh";
 
 const preferred: Language = navigator.language.startsWith("zh") ? "zh" : "en";
-export const language = signal<Language>(kept("language", ["en", "zh"]) ?? preferred);
+export const language = signal<Language>(loadPreference("language", ["en", "zh"]) ?? preferred);
 
-export function speak(other: Language): void {
+export function setLanguage(other: Language): void {
   language.value = other;
-  keep("language", other);
+  savePreference("language", other);
 }
 
-/** The word in the language that is spoken. */
-export function say(word: Word, values: Record<string, string | number> = {}): string {
-  const text = SPOKEN[word][language.value === "zh" ? 1 : 0];
-  return text.replace(/\{(\w+)\}/g, (whole, name: string) => {
+/** Returns a message in the current language, with its placeholders filled in. */
+export function t(key: MessageKey, values: Record<string, string | number> = {}): string {
+  const text = CHECKED_MESSAGES[key][language.value === "zh" ? 1 : 0];
+  return text.replace(/\{(\w+)\}/g, (placeholder, name: string) => {
     const value = values[name];
-    return typeof value === "number" ? count(value) : (value ?? whole);
+    return typeof value === "number" ? formatNumber(value) : (value ?? placeholder);
   });
 }
 
@@ -437,22 +439,22 @@ const numbers = computed(() => new Intl.NumberFormat(locale.value));
 const dates = computed(() => new Intl.DateTimeFormat(locale.value, { dateStyle: "medium", timeStyle: "medium" }));
 const spans = computed(() => new Intl.RelativeTimeFormat(locale.value, { numeric: "auto" }));
 
-export const count = (value: number): string => numbers.value.format(value);
-/** Several, as one says them in a sentence. */
-export const listed = (all: Iterable<string>): string => lists.value.format(all);
-export const date = (ms: number): string => dates.value.format(ms);
+export const formatNumber = (value: number): string => numbers.value.format(value);
+/** Formats items as a list in a sentence, such as "a, b, and c". */
+export const formatList = (all: Iterable<string>): string => lists.value.format(all);
+export const formatDateTime = (ms: number): string => dates.value.format(ms);
 
 const times = computed(() => new Intl.DateTimeFormat(locale.value, { timeStyle: "short" }));
 const days = computed(() => new Intl.DateTimeFormat(locale.value, { dateStyle: "full" }));
 const DAY_MS = 86_400_000;
 
-export const time = (ms: number): string => times.value.format(ms);
+export const formatTime = (ms: number): string => times.value.format(ms);
 
-/** The day of it, as one says it. */
-export function day(ms: number): string {
+/** Formats the date as "Today", "Yesterday" or in full. */
+export function formatDay(ms: number): string {
   const name = days.value.format(ms);
-  if (name === days.value.format(Date.now())) return say("today");
-  return name === days.value.format(Date.now() - DAY_MS) ? say("yesterday") : name;
+  if (name === days.value.format(Date.now())) return t("today");
+  return name === days.value.format(Date.now() - DAY_MS) ? t("yesterday") : name;
 }
 
 const STEPS = [
@@ -463,10 +465,10 @@ const STEPS = [
   ["month", 12],
 ] as const;
 
-/** How long ago that was, roughly. */
-export function ago(ms: number): string {
+/** Formats a timestamp relative to now, such as "5 minutes ago". */
+export function formatRelativeTime(ms: number): string {
   let span = (ms - Date.now()) / 1000;
-  if (Math.abs(span) < 5) return say("justNow");
+  if (Math.abs(span) < 5) return t("justNow");
   for (const [unit, next] of STEPS) {
     if (Math.abs(span) < next) return spans.value.format(Math.round(span), unit);
     span /= next;

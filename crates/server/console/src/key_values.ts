@@ -1,12 +1,12 @@
-// Names and values that people write, one pair a line.
+// Parser for `name=value` lines in form fields.
 
-/** The pairs, or the number of the first line that is none. */
-export function pairsIn(text: string): Record<string, string> | number {
+/** Returns the pairs, or the 1-based number of the first invalid line. */
+export function parseKeyValues(text: string): Record<string, string> | number {
   const found: Record<string, string> = {};
-  for (const [at, line] of text.split("\n").entries()) {
+  for (const [index, line] of text.split("\n").entries()) {
     if (line.trim() === "") continue;
     const end = line.indexOf("=");
-    if (end < 1) return at + 1;
+    if (end < 1) return index + 1;
     found[line.slice(0, end).trim()] = line.slice(end + 1).trim();
   }
   return found;

@@ -3,7 +3,7 @@
 import { render } from "preact";
 
 import { App } from "./app.tsx";
-import { followLinks } from "./router.ts";
+import { handleLinkClick } from "./router.ts";
 import "./styles/base.css";
 import "./styles/components.css";
 import "./styles/frame.css";
@@ -11,6 +11,6 @@ import "./styles/lists.css";
 import "./styles/detail.css";
 import "./styles/responsive.css";
 
-document.addEventListener("click", followLinks);
-const place = document.getElementById("app");
-if (place !== null) render(<App />, place);
+document.addEventListener("click", handleLinkClick);
+const root = document.getElementById("app");
+if (root !== null) render(<App />, root);

@@ -1,53 +1,59 @@
-// A browser that comes back from an issuer. What it brings leaves the address before anything looks at that, and
-// the view that was open is there again.
+// Handles the OIDC redirect. On load, removes the callback parameters from the URL before the router reads it, and
+// restores the URL that was open before login.
 
-const KEPT = "quorate.login";
-const RETURN = "/console/login";
+const STORAGE_KEY = "quorate.login";
+const CALLBACK_PATH = "/console/login";
 
-/** Where an issuer sends people back to: the second address is for clusters with several. */
-export function returnAddresses(entry: string): string[] {
-  const ofAll = location.origin + RETURN;
-  // The server encodes names as forms do.
+/** Returns the redirect URIs to register at the provider. The second is used when a cluster has several providers. */
+export function redirectUris(entry: string): string[] {
+  const sharedUri = location.origin + CALLBACK_PATH;
+  // Match the server, which form-encodes the name.
   const name = new URLSearchParams([["", entry]]).toString().slice(1);
-  return name === "" ? [ofAll] : [ofAll, `${ofAll}/${name}`];
+  return name === "" ? [sharedUri] : [sharedUri, `${sharedUri}/${name}`];
 }
 
-export interface Returned {
-  /** What the server gave along, by which it knows its own login. */
+export interface OidcCallback {
+  /** Login state from the server, which must be sent back to complete the login. */
   kept: unknown;
   code: string;
   state: string;
   iss: string | null;
-  /** Why the issuer let nobody in. */
+  /** The provider's error description. Empty on success. */
   error: string;
 }
 
-/** Remembers in this tab what a login needs at its end, and where one is. */
-export function returnTo(kept: unknown): void {
-  sessionStorage.setItem(KEPT, JSON.stringify({ kept, view: location.href }));
+/** Saves the login state and the current URL in this tab before the redirect to the provider. */
+export function savePendingLogin(kept: unknown): void {
+  sessionStorage.setItem(STORAGE_KEY, JSON.stringify({ kept, view: location.href }));
 }
 
-function read(): Returned | undefined {
-  if (location.pathname !== RETURN) return undefined;
-  const asked = new URL(location.href).searchParams;
-  let before: { kept?: unknown; view?: string } = {};
+function readCallback(): OidcCallback | undefined {
+  if (location.pathname !== CALLBACK_PATH) return undefined;
+  const params = new URL(location.href).searchParams;
+  let saved: { kept?: unknown; view?: string } = {};
   try {
-    before = JSON.parse(sessionStorage.getItem(KEPT) ?? "{}") as typeof before;
-    sessionStorage.removeItem(KEPT);
+    saved = JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "{}") as typeof saved;
+    sessionStorage.removeItem(STORAGE_KEY);
   } catch {
-    // Then nothing of it is known.
+    // Without the saved state, the login form rejects the callback.
   }
-  const { kept, view = "/console/" } = before;
+  const { kept, view = "/console/" } = saved;
   history.replaceState(null, "", view);
-  const of = (name: string) => asked.get(name) ?? "";
-  return { kept, code: of("code"), state: of("state"), iss: asked.get("iss"), error: of("error_description") || of("error") };
+  const param = (name: string) => params.get(name) ?? "";
+  return {
+    kept,
+    code: param("code"),
+    state: param("state"),
+    iss: params.get("iss"),
+    error: param("error_description") || param("error"),
+  };
 }
 
-let returned = read();
+let pendingCallback = readCallback();
 
-/** What the browser has come back with, once. */
-export function takeReturned(): Returned | undefined {
-  const taken = returned;
-  returned = undefined;
+/** Returns the OIDC callback on the first call, and `undefined` afterward. */
+export function takeCallback(): OidcCallback | undefined {
+  const taken = pendingCallback;
+  pendingCallback = undefined;
   return taken;
 }

@@ -1,29 +1,29 @@
-// What a browser remembers between visits: language and colours, never who logged in.
+// Language and theme preferences, saved in localStorage. Credentials are never saved.
 
 import { effect, signal } from "@preact/signals";
 
 const PREFIX = "quorate.";
 
-/** One of these values, if it was kept. */
-export function kept<T extends string>(name: string, values: readonly T[]): T | undefined {
+/** Returns the saved preference if it is one of `values`. */
+export function loadPreference<T extends string>(name: string, values: readonly T[]): T | undefined {
   try {
     const value = localStorage.getItem(PREFIX + name);
-    return values.find((known) => known === value);
+    return values.find((candidate) => candidate === value);
   } catch {
     return undefined;
   }
 }
 
-export function keep(name: string, value: string): void {
+export function savePreference(name: string, value: string): void {
   try {
     localStorage.setItem(PREFIX + name, value);
   } catch {
-    // Storage is switched off: it lasts until the page is closed.
+    // Storage is disabled. The preference lasts until the page is closed.
   }
 }
 
 const systemIsDark = matchMedia("(prefers-color-scheme: dark)");
-const theme = signal(kept("theme", ["light", "dark"]));
+const theme = signal(loadPreference("theme", ["light", "dark"]));
 const systemTheme = signal<"light" | "dark">(systemIsDark.matches ? "dark" : "light");
 systemIsDark.addEventListener("change", () => (systemTheme.value = systemIsDark.matches ? "dark" : "light"));
 
@@ -31,7 +31,7 @@ export const isDark = (): boolean => (theme.value ?? systemTheme.value) === "dar
 
 export function switchTheme(): void {
   theme.value = isDark() ? "light" : "dark";
-  keep("theme", theme.value);
+  savePreference("theme", theme.value);
 }
 
 effect(() => {
@@ -39,6 +39,6 @@ effect(() => {
 });
 
 const narrow = matchMedia("(max-width: 700px)");
-/** Whether there is room for one column only. */
+/** Whether the viewport fits only one column. */
 export const isNarrow = signal(narrow.matches);
 narrow.addEventListener("change", () => (isNarrow.value = narrow.matches));

@@ -1,8 +1,8 @@
-// What is shown is said by the address, so that reloading or pasting it shows the same.
+// Client-side routing. The URL holds the view state, so a reload or a shared link shows the same view.
 
 import { computed, effect, signal } from "@preact/signals";
 
-// Before the address is looked at.
+// Must run before this module reads the URL, because it replaces the OIDC callback URL.
 import "./oidc_callback.ts";
 
 export const PAGES = [
@@ -19,68 +19,72 @@ export const PAGES = [
   "search",
 ] as const;
 export type PageName = (typeof PAGES)[number];
-export type Query = Record<string, string | undefined>;
+export type QueryParams = Record<string, string | undefined>;
 
 const BASE = "/console/";
-const address = signal(new URL(location.href));
+const currentUrl = signal(new URL(location.href));
 
-addEventListener("popstate", () => (address.value = new URL(location.href)));
+addEventListener("popstate", () => (currentUrl.value = new URL(location.href)));
 
-/** The page that is open; `undefined` where there is none. */
+/** The current page, or `undefined` if the path matches no page. */
 export const page = computed<PageName | undefined>(() => {
-  const name = address.value.pathname.slice(BASE.length).replace(/\/$/, "");
-  return name === "" ? "configs" : PAGES.find((known) => known === name);
+  const name = currentUrl.value.pathname.slice(BASE.length).replace(/\/$/, "");
+  return name === "" ? "configs" : PAGES.find((candidate) => candidate === name);
 });
 
-/** A part of the query, empty when it is not there. */
-export const asked = (name: string): string => address.value.searchParams.get(name) ?? "";
+/** Returns a query parameter, or an empty string if it is absent. */
+export const queryParam = (name: string): string => currentUrl.value.searchParams.get(name) ?? "";
 
 export const PUBLIC = "public";
 export const DEFAULT_GROUP = "DEFAULT_GROUP";
-export const namespace = computed(() => asked("ns") || PUBLIC);
+export const namespace = computed(() => queryParam("ns") || PUBLIC);
 
-/** The address of a page, in the namespace that is open unless another is named. */
-export function href(to: PageName, query: Query = {}): string {
+/** Returns the URL of a page, in the current namespace unless `query` sets `ns`. */
+export function href(to: PageName, query: QueryParams = {}): string {
   const all = { ns: namespace.value, ...query };
   const pairs = Object.entries(all).filter(
-    (pair): pair is [string, string] => pair[1] !== undefined && pair[1] !== "" && !(pair[0] === "ns" && pair[1] === PUBLIC),
+    (pair): pair is [string, string] =>
+      pair[1] !== undefined && pair[1] !== "" && !(pair[0] === "ns" && pair[1] === PUBLIC),
   );
   const text = new URLSearchParams(pairs).toString();
   return `${BASE}${to}${text === "" ? "" : `?${text}`}`;
 }
 
-/** Lists as they were left, with what they were narrowed by. */
-const left: Partial<Record<PageName, { namespace: string; address: string }>> = {};
+/** The last URL of each list page, including its filters. */
+const lastListUrls: Partial<Record<PageName, { namespace: string; address: string }>> = {};
 effect(() => {
   if (page.value !== "configs" && page.value !== "services") return;
-  left[page.value] = { namespace: namespace.value, address: address.value.pathname + address.value.search };
+  lastListUrls[page.value] = {
+    namespace: namespace.value,
+    address: currentUrl.value.pathname + currentUrl.value.search,
+  };
 });
 
-/** The way back to a list. */
-export function back(to: PageName): string {
-  const list = left[to];
+/** Returns the URL of a list page, with the filters last used in the current namespace. */
+export function listHref(to: PageName): string {
+  const list = lastListUrls[to];
   return list?.namespace === namespace.value ? list.address : href(to);
 }
 
-export function go(to: string): void {
+export function navigate(to: string): void {
   history.pushState(null, "", to);
-  address.value = new URL(location.href);
+  currentUrl.value = new URL(location.href);
 }
 
-/** Changes the query in place: going back does not step through what was typed. */
-export function refine(changes: Query): void {
-  const url = new URL(address.value);
+/** Updates query parameters without adding a history entry, so that Back does not step through typed filters. */
+export function updateQuery(changes: QueryParams): void {
+  const url = new URL(currentUrl.value);
   for (const [name, value] of Object.entries(changes)) {
     if (value === undefined || value === "") url.searchParams.delete(name);
     else url.searchParams.set(name, value);
   }
-  if (url.href === address.value.href) return;
+  if (url.href === currentUrl.value.href) return;
   history.replaceState(null, "", url);
-  address.value = url;
+  currentUrl.value = url;
 }
 
-/** Follows links within the console without loading the page anew. */
-export function followLinks(event: MouseEvent): void {
+/** Handles clicks on internal links without a page load. */
+export function handleLinkClick(event: MouseEvent): void {
   if (event.defaultPrevented || event.button !== 0) return;
   if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   const link = event.composedPath().find((it): it is HTMLAnchorElement => it instanceof HTMLAnchorElement);
@@ -88,5 +92,5 @@ export function followLinks(event: MouseEvent): void {
   if (link === undefined || link.target !== "" || link.origin !== location.origin) return;
   if (!link.pathname.startsWith(BASE) || link.pathname.startsWith(`${BASE}-/`)) return;
   event.preventDefault();
-  go(link.href);
+  navigate(link.href);
 }

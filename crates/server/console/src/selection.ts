@@ -1,31 +1,37 @@
-// Configurations that were picked in a list, for what is done with them together.
+// The configs selected in the list for bulk actions.
 
 import { signal } from "@preact/signals";
 
-import type { Key, Row } from "./api/configs.ts";
+import type { ConfigKey, ConfigSummary } from "./api/configs.ts";
+import { onSessionEvent } from "./session.ts";
 
-export const nameOf = ({ group, id }: Pick<Key, "group" | "id">): string => `${group}/${id}`;
+export const qualifiedName = ({ group, id }: Pick<ConfigKey, "group" | "id">): string => `${group}/${id}`;
 
-/** Those of one namespace, by their names. */
-export const picked = signal<{ namespace: string; rows: Map<string, Row> }>({ namespace: "", rows: new Map() });
+/** The selected rows, by `qualifiedName`. A selection covers one namespace. */
+export const selection = signal<{ namespace: string; rows: Map<string, ConfigSummary> }>({
+  namespace: "",
+  rows: new Map(),
+});
 
-export function pick(namespace: string, rows: Iterable<Row>): void {
-  picked.value = { namespace, rows: new Map([...rows].map((row) => [nameOf(row), row])) };
+export function setSelection(namespace: string, rows: Iterable<ConfigSummary>): void {
+  selection.value = { namespace, rows: new Map([...rows].map((row) => [qualifiedName(row), row])) };
 }
 
-/** What was picked is known as it is in the list by now. */
-export function renewPicks(rows: Row[]): void {
-  const known = picked.peek();
+/** Updates selected rows whose content has changed since they were selected. */
+export function refreshSelection(rows: ConfigSummary[]): void {
+  const current = selection.peek();
   const newer = rows.filter((row) => {
-    const before = known.rows.get(nameOf(row));
-    return before !== undefined && row.namespace === known.namespace && before.md5 !== row.md5;
+    const before = current.rows.get(qualifiedName(row));
+    return before !== undefined && row.namespace === current.namespace && before.md5 !== row.md5;
   });
-  if (newer.length > 0) pick(known.namespace, [...known.rows.values(), ...newer]);
+  if (newer.length > 0) setSelection(current.namespace, [...current.rows.values(), ...newer]);
 }
 
-export function togglePick(namespace: string, row: Row): void {
-  const known = picked.peek();
-  const rows = new Map(known.namespace === namespace ? known.rows : []);
-  if (!rows.delete(nameOf(row))) rows.set(nameOf(row), row);
-  picked.value = { namespace, rows };
+export function toggleSelected(namespace: string, row: ConfigSummary): void {
+  const current = selection.peek();
+  const rows = new Map(current.namespace === namespace ? current.rows : []);
+  if (!rows.delete(qualifiedName(row))) rows.set(qualifiedName(row), row);
+  selection.value = { namespace, rows };
 }
+
+onSessionEvent("newUser", () => setSelection("", []));

@@ -1,16 +1,13 @@
-// Who is logged in. The token is in the memory of the page alone: a reload asks for the password again.
+// The login session. The token is held only in memory, so a reload requires a new login.
 
 import { signal } from "@preact/signals";
 
-import { dropDrafts } from "./drafts.ts";
-import { pick } from "./selection.ts";
-
 export type Stage =
-  /** It is not known yet whether the server wants a login. */
+  /** The server has not yet reported whether login is required. */
   | "unknown"
-  /** Nobody has to log in. */
+  /** Login is not required. */
   | "open"
-  /** Somebody has to, and has not done it, or his login has ended. */
+  /** Login is required, and the user has not logged in or the session has expired. */
   | "closed"
   | "in";
 
@@ -18,52 +15,66 @@ export const stage = signal<Stage>("unknown");
 export const user = signal("");
 let token = "";
 
-/** Whose drafts are in this tab, also after a reload. */
-const OWNER = "quorate.owner";
+/** Storage key for the user who owns this tab's drafts. It survives a reload. */
+const OWNER_KEY = "quorate.owner";
 
-function owner(): string {
+function draftOwner(): string {
   try {
-    return sessionStorage.getItem(OWNER) ?? "";
+    return sessionStorage.getItem(OWNER_KEY) ?? "";
   } catch {
     return user.peek();
   }
 }
 
-function own(name: string): void {
+function setDraftOwner(name: string): void {
   try {
-    sessionStorage.setItem(OWNER, name);
+    sessionStorage.setItem(OWNER_KEY, name);
   } catch {
-    // Then drafts are not kept either.
+    // Storage is unavailable, so no drafts survive a reload either.
   }
+}
+
+/** `newUser`: a different user logged in. `draftsOrphaned`: the drafts' owner logged out or was replaced. */
+type SessionEvent = "newUser" | "draftsOrphaned";
+
+const listeners: Record<SessionEvent, (() => void)[]> = { newUser: [], draftsOrphaned: [] };
+
+/** Registers a listener, which runs synchronously before `user` changes. */
+export function onSessionEvent(event: SessionEvent, listener: () => void): void {
+  listeners[event].push(listener);
+}
+
+function emit(event: SessionEvent): void {
+  for (const listener of listeners[event]) listener();
 }
 
 let waiting: (() => void)[] = [];
 
-export const bearer = (): string => token;
+export const bearerToken = (): string => token;
 
-/** Ends when somebody has logged in. */
-export function untilLoggedIn(): Promise<void> {
+/** Discards the token, shows the login form, and resolves after the next login. */
+export function waitForLogin(): Promise<void> {
   token = "";
   stage.value = "closed";
   return new Promise((resolve) => waiting.push(resolve));
 }
 
-export function enter(name: string, given: string): void {
-  // What one person has written or picked is nothing for the next.
-  if (owner() !== "" && owner() !== name) dropDrafts();
-  if (user.peek() !== name) pick("", []);
-  own(name);
+export function startSession(name: string, accessToken: string): void {
+  // A user must not inherit the previous user's drafts or selection.
+  if (draftOwner() !== "" && draftOwner() !== name) emit("draftsOrphaned");
+  if (user.peek() !== name) emit("newUser");
+  setDraftOwner(name);
   user.value = name;
-  token = given;
+  token = accessToken;
   stage.value = "in";
   const resumed = waiting;
   waiting = [];
   for (const resume of resumed) resume();
 }
 
-export function leave(): void {
-  dropDrafts();
-  own("");
+export function endSession(): void {
+  emit("draftsOrphaned");
+  setDraftOwner("");
   token = "";
   waiting = [];
   user.value = "";

@@ -1,6 +1,6 @@
-// Users, roles and what they may do.
+// Access control API: users, roles, permissions and issuers.
 
-import { ask } from "./client.ts";
+import { requestJson } from "./client.ts";
 
 const PATH = "/quorate/v1/access";
 
@@ -21,16 +21,16 @@ export interface Role {
   permissions: Permission[];
 }
 
-/** Whoever it vouches for, if its token says all of this, has these roles. */
+/** A role mapping: tokens from this issuer that match all `claims` receive `roles`. */
 export interface Issuer {
   name: string;
   url: string;
   audience: string;
   claims: Record<string, string>;
   roles: string[];
-  /** People log in there by browser, too. */
+  /** Whether the console offers browser login through this issuer. */
   isForLogin?: boolean;
-  /** What it is asked for then, beside what it always is. */
+  /** OAuth scopes requested at login, in addition to the default scopes. */
   scopes?: string[];
 }
 
@@ -41,7 +41,8 @@ export interface Access {
   issuers: Issuer[];
 }
 
-export const access = async (signal?: AbortSignal): Promise<Access> => (await ask("GET", PATH, { signal })) as Access;
+export const getAccess = async (signal?: AbortSignal): Promise<Access> =>
+  (await requestJson("GET", PATH, { signal })) as Access;
 
 type Change =
   | { addUser: { name: string; password: string; isAdmin: boolean } }
@@ -55,7 +56,7 @@ type Change =
   | { addIssuer: Omit<Issuer, "claims"> & { claims: [string, string][] } }
   | { removeIssuer: { name: string } };
 
-/** One change; it counts at all nodes as soon as they have applied it. */
+/** Applies one change. It takes effect on each node as soon as that node applies it. */
 export async function changeAccess(json: Change): Promise<void> {
-  await ask("POST", PATH, { json });
+  await requestJson("POST", PATH, { json });
 }

@@ -1,18 +1,18 @@
-// One request to the server: how parameters are sent, who asks, and what went wrong.
+// HTTP client: parameter encoding, authentication and error handling.
 
-import { bearer, stage, untilLoggedIn, user } from "../session.ts";
-import { say } from "../i18n.ts";
-import { refusal } from "./forbidden.ts";
+import { bearerToken, stage, waitForLogin, user } from "../session.ts";
+import { t } from "../i18n.ts";
+import { forbiddenMessage } from "./forbidden.ts";
 
 type Value = string | number | boolean | undefined;
 
-/** Why something was not done, in the server's words. */
-export class Trouble extends Error {
+/** A failed request. The message is shown to the user. */
+export class ApiError extends Error {
   constructor(
     readonly status: number,
     readonly code: number,
     message: string,
-    /** Which of several changes, from 1. */
+    /** The 1-based index of the change that failed in a batch, or 0. */
     readonly part = 0,
   ) {
     super(message);
@@ -21,28 +21,28 @@ export class Trouble extends Error {
 
 const CONFLICT = 20005;
 export const isConflict = (error: unknown): boolean =>
-  error instanceof Trouble && (error.code === CONFLICT || error.status === 409);
-export const isAbsent = (error: unknown): boolean => error instanceof Trouble && error.status === 404;
+  error instanceof ApiError && (error.code === CONFLICT || error.status === 409);
+export const isNotFound = (error: unknown): boolean => error instanceof ApiError && error.status === 404;
 
-export function textOf(error: unknown): string {
+export function errorMessage(error: unknown): string {
   return error instanceof Error && error.message !== "" ? error.message : String(error);
 }
 
 interface Options {
   params?: Record<string, Value>;
   headers?: Record<string, string>;
-  /** Sent as JSON, instead of parameters in the body. */
+  /** JSON body, sent instead of `params`. */
   json?: unknown;
-  /** Sent beside the parameters, as a form does. */
+  /** File uploaded with `params` as multipart form data. */
   file?: File;
   signal?: AbortSignal | undefined;
-  /** Without the token of a login. */
+  /** Omits the access token. */
   isAnonymous?: boolean;
 }
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
-function pairs(params: Record<string, Value>): URLSearchParams {
+function toSearchParams(params: Record<string, Value>): URLSearchParams {
   const sent = new URLSearchParams();
   for (const [name, value] of Object.entries(params)) {
     if (value !== undefined) sent.set(name, String(value));
@@ -52,9 +52,9 @@ function pairs(params: Record<string, Value>): URLSearchParams {
 
 async function send(method: Method, path: string, options: Options): Promise<Response> {
   const headers = new Headers(options.headers);
-  if (bearer() !== "" && options.isAnonymous !== true) headers.set("Authorization", `Bearer ${bearer()}`);
+  if (bearerToken() !== "" && options.isAnonymous !== true) headers.set("Authorization", `Bearer ${bearerToken()}`);
   let [url, body]: [string, BodyInit | null] = [path, null];
-  const sent = pairs(options.params ?? {});
+  const sent = toSearchParams(options.params ?? {});
   if (options.json !== undefined) {
     headers.set("Content-Type", "application/json");
     body = JSON.stringify(options.json);
@@ -72,11 +72,11 @@ async function send(method: Method, path: string, options: Options): Promise<Res
     return await fetch(url, { method, headers, body, signal, credentials: "omit", cache: "no-store" });
   } catch (error) {
     if (error instanceof DOMException && error.name === "AbortError") throw error;
-    throw new Trouble(0, 0, say("noAnswer"));
+    throw new ApiError(0, 0, t("noResponse"));
   }
 }
 
-interface Answer {
+interface ResponseBody {
   code?: number;
   message?: string;
   data?: unknown;
@@ -84,7 +84,7 @@ interface Answer {
   change?: number;
 }
 
-function parsed(text: string): unknown {
+function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -92,65 +92,65 @@ function parsed(text: string): unknown {
   }
 }
 
-function troubleOf(status: number, text: string, why: () => string): Trouble {
-  const answer = parsed(text) as Answer | undefined;
-  const told = [answer?.data, answer?.error, answer?.message];
-  // The reason phrase stands in `error` where there is a message as well.
-  if (answer?.message !== undefined && answer.data === undefined) told.reverse();
-  if (status === 403 && /\bCode: 403\b/.test(text)) return new Trouble(status, 0, why());
-  // Where nobody logs in, what administers is for who is there.
+function toApiError(status: number, text: string, explainForbidden: () => string): ApiError {
+  const body = parseJson(text) as ResponseBody | undefined;
+  const candidates = [body?.data, body?.error, body?.message];
+  // If `message` is present, `error` holds only the HTTP reason phrase.
+  if (body?.message !== undefined && body.data === undefined) candidates.reverse();
+  if (status === 403 && /\bCode: 403\b/.test(text)) return new ApiError(status, 0, explainForbidden());
+  // Without access control, admin operations are allowed only from the node's own host.
   if (status === 403 && stage.peek() === "open" && !text.includes("another site")) {
-    return new Trouble(status, 0, say("atNode"));
+    return new ApiError(status, 0, t("localhostOnly"));
   }
-  const message = told.find((it): it is string => typeof it === "string" && it !== "");
+  const message = candidates.find((it): it is string => typeof it === "string" && it !== "");
   const shown = message ?? (text.trim().slice(0, 500) || `HTTP ${status}`);
-  return new Trouble(status, answer?.code ?? 0, shown, answer?.change);
+  return new ApiError(status, body?.code ?? 0, shown, body?.change);
 }
 
-/** Whether it is not known who asks: a token that has ended, or none. */
-const isStranger = (trouble: Trouble): boolean => trouble.status === 403 && /\bCode: 401\b/.test(trouble.message);
+/** Returns whether the token is missing or expired. Like Nacos, the server reports this with HTTP 403. */
+const isUnauthenticated = (error: ApiError): boolean => error.status === 403 && /\bCode: 401\b/.test(error.message);
 
-/** Waits where a login has ended for the next one, and asks again if that is the same person's. */
-async function answered(method: Method, path: string, options: Options): Promise<Response> {
-  const asker = user.peek();
+/** Sends a request. If the session has expired, waits for a login and retries, but only for the same user. */
+async function sendAuthenticated(method: Method, path: string, options: Options): Promise<Response> {
+  const originalUser = user.peek();
   for (;;) {
-    const known = bearer();
+    const sentToken = bearerToken();
     const response = await send(method, path, options);
     if (response.ok) return response;
-    const why = () => refusal(method, path, options.params ?? {}, options.json);
-    const trouble = troubleOf(response.status, await response.text(), why);
-    if (!isStranger(trouble) || stage.value === "open") throw trouble;
-    // Another request may have found it out before.
-    if (bearer() === known) await untilLoggedIn();
-    if (asker !== "" && asker !== user.peek()) throw new Trouble(0, 0, say("otherUser"));
+    const explainForbidden = () => forbiddenMessage(method, path, options.params ?? {}, options.json);
+    const error = toApiError(response.status, await response.text(), explainForbidden);
+    if (!isUnauthenticated(error) || stage.value === "open") throw error;
+    // If the token has changed, a concurrent request has already triggered the login.
+    if (bearerToken() === sentToken) await waitForLogin();
+    if (originalUser !== "" && originalUser !== user.peek()) throw new ApiError(0, 0, t("otherUser"));
   }
 }
 
 /**
- * Asks the server for JSON.
+ * Sends a request and returns the parsed JSON response.
  *
- * @throws {Trouble} when it is refused or cannot be done
+ * @throws {ApiError} if the request fails
  */
-export async function ask(method: Method, path: string, options: Options = {}): Promise<unknown> {
-  return parsed(await (await answered(method, path, options)).text());
+export async function requestJson(method: Method, path: string, options: Options = {}): Promise<unknown> {
+  return parseJson(await (await sendAuthenticated(method, path, options)).text());
 }
 
 /**
- * Asks the server for a file.
+ * Downloads a file.
  *
- * @throws {Trouble} when it is refused or cannot be done
+ * @throws {ApiError} if the request fails
  */
-export async function load(path: string, params: Options["params"] = {}): Promise<Blob> {
-  return (await answered("GET", path, { params })).blob();
+export async function download(path: string, params: Options["params"] = {}): Promise<Blob> {
+  return (await sendAuthenticated("GET", path, { params })).blob();
 }
 
 /**
- * Asks where answers come in an envelope, which is taken off.
+ * Sends a request and returns the `data` field of the Nacos response envelope.
  *
- * @throws {Trouble} when it is refused or cannot be done
+ * @throws {ApiError} if the request fails or `code` is not 0
  */
-export async function call<T>(method: Method, path: string, options: Options = {}): Promise<T> {
-  const answer = (await ask(method, path, options)) as Answer | undefined;
-  if (answer?.code !== 0) throw new Trouble(200, answer?.code ?? 0, String(answer?.data ?? answer?.message ?? ""));
-  return answer.data as T;
+export async function requestData<T>(method: Method, path: string, options: Options = {}): Promise<T> {
+  const body = (await requestJson(method, path, options)) as ResponseBody | undefined;
+  if (body?.code !== 0) throw new ApiError(200, body?.code ?? 0, String(body?.data ?? body?.message ?? ""));
+  return body.data as T;
 }

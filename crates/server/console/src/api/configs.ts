@@ -1,8 +1,8 @@
-// Configurations: found, read, published, removed, and who listens to them.
+// Config API: list, read, publish, delete, roll back, and list listeners.
 
-import { ask, call } from "./client.ts";
+import { requestJson, requestData } from "./client.ts";
 
-export interface Key {
+export interface ConfigKey {
   namespace: string;
   group: string;
   id: string;
@@ -10,55 +10,54 @@ export interface Key {
 
 export const FORMATS = ["text", "properties", "yaml", "json", "xml", "html", "toml"] as const;
 
-/** What is said of a content beside it. */
-export interface About {
+export interface ConfigMetadata {
   type: string;
   description: string;
   tags: string;
   application: string;
 }
 
-/** A configuration as lists have it. */
-export interface Row extends Key, About {
+/** A config in a list, without its content. */
+export interface ConfigSummary extends ConfigKey, ConfigMetadata {
   md5: string;
-  /** By which the routes of archives know it. */
+  /** Numeric ID, used by the export route. */
   number: string;
   bytes: number;
   modified: number;
   user: string;
   address: string;
-  /** Some clients are given something else. */
+  /** Whether a gray release is active. */
   hasGray: boolean;
   mayWrite: boolean;
 }
 
-export interface Config extends Key, About {
+export interface Config extends ConfigKey, ConfigMetadata {
   content: string;
   md5: string;
   modified: number;
   user: string;
   address: string;
   encryptedDataKey: string;
-  /** What the page does not show, and a publish would erase. */
+  /** Fields that the console does not show. A publish must send them back, or they are erased. */
   others: Record<"use" | "effect" | "schema", string>;
 }
 
-/** `name`: by group, then data id; `id`: by data id alone. */
+/** Sort orders. `name` sorts by group and then data ID; `id` sorts by data ID only. */
 export const SORTS = ["name", "id", "time", "user"] as const;
 
 export interface Filter {
-  /** Absent: all. */
+  /** If absent, all namespaces are searched. */
   namespace?: string | undefined;
-  /** A text in the data id or the group. */
+  /** Substring of the data ID or group. */
   name?: string;
   tag?: string;
   type?: string;
   sort?: (typeof SORTS)[number];
-  /** The other way round than one begins to read. */
+  /** Reverses the default direction of `sort`. */
   isReversed?: boolean;
 }
 
-export interface Found<T> {
+export interface Page<T> {
   total: number;
   items: T[];
 }
@@ -102,50 +101,62 @@ interface WireConfig {
 
 const PATH = "/v3/console/cs/config";
 
-const named = ({ namespace, group, id }: Key) => ({ namespaceId: namespace, groupName: group, dataId: id });
+const nacosKeyParams = ({ namespace, group, id }: ConfigKey) => ({
+  namespaceId: namespace,
+  groupName: group,
+  dataId: id,
+});
 
-function rowOf({ dataId, time, app, ...same }: WireRow): Row {
+function toSummary({ dataId, time, app, ...same }: WireRow): ConfigSummary {
   return { ...same, id: dataId, modified: time, application: app };
 }
 
 const LIST = "/quorate/v1/configs";
-const asked = ({ namespace, name, tag, type, sort, isReversed = false }: Filter) => ({
+const filterParams = ({ namespace, name, tag, type, sort, isReversed = false }: Filter) => ({
   namespace,
   name: name || undefined,
   tags: tag || undefined,
   type: type || undefined,
   sort,
-  // The newest come first.
+  // The default direction is descending for `time` and ascending otherwise.
   order: isReversed ? (sort === "time" ? "asc" : "desc") : undefined,
 });
 
-/** A page of what fits, counted from 0. */
-export async function find(filter: Filter, page: number, size: number, signal?: AbortSignal): Promise<Found<Row>> {
-  const params = { ...asked(filter), skip: page * size, limit: size };
-  const { total, configs } = (await ask("GET", LIST, { params, signal })) as { total: number; configs: WireRow[] };
-  return { total, items: configs.map(rowOf) };
+/** Returns one page of matching configs. `page` is 0-based. */
+export async function findConfigs(
+  filter: Filter,
+  page: number,
+  size: number,
+  signal?: AbortSignal,
+): Promise<Page<ConfigSummary>> {
+  const params = { ...filterParams(filter), skip: page * size, limit: size };
+  const { total, configs } = (await requestJson("GET", LIST, { params, signal })) as {
+    total: number;
+    configs: WireRow[];
+  };
+  return { total, items: configs.map(toSummary) };
 }
 
-/** Most rows of one answer. */
-export const MOST = 1000;
+/** Maximum number of rows in one response. */
+export const MAX_PAGE_SIZE = 1000;
 
-/** All that fits, by name. */
-export async function findAll(filter: Filter, signal?: AbortSignal): Promise<Row[]> {
-  const all: Row[] = [];
+/** Returns all matching configs, sorted by name. */
+export async function findAllConfigs(filter: Filter, signal?: AbortSignal): Promise<ConfigSummary[]> {
+  const all: ConfigSummary[] = [];
   let after: string | undefined;
   do {
-    const params = { ...asked(filter), limit: MOST, after };
-    const found = (await ask("GET", LIST, { params, signal })) as { configs: WireRow[]; next: string | null };
-    all.push(...found.configs.map(rowOf));
+    const params = { ...filterParams(filter), limit: MAX_PAGE_SIZE, after };
+    const found = (await requestJson("GET", LIST, { params, signal })) as { configs: WireRow[]; next: string | null };
+    all.push(...found.configs.map(toSummary));
     after = found.next ?? undefined;
   } while (after !== undefined);
   return all;
 }
 
-/** `undefined` where there is none. */
-export async function read(key: Key, signal?: AbortSignal): Promise<Config | undefined> {
-  const params = { ...named(key), consistency: "linearizable" };
-  const wire = await call<WireConfig | null>("GET", PATH, { params, signal });
+/** Reads a config with linearizable consistency. Returns `undefined` if it does not exist. */
+export async function getConfig(key: ConfigKey, signal?: AbortSignal): Promise<Config | undefined> {
+  const params = { ...nacosKeyParams(key), consistency: "linearizable" };
+  const wire = await requestData<WireConfig | null>("GET", PATH, { params, signal });
   if (wire === null) return undefined;
   return {
     namespace: wire.namespaceId,
@@ -165,42 +176,44 @@ export async function read(key: Key, signal?: AbortSignal): Promise<Config | und
   };
 }
 
-/** All that a publish says: what it leaves out would be erased. */
-export type Wanted = Pick<
+/** All fields that a publish must send. The server erases omitted fields. */
+export type ConfigVersion = Pick<
   Config,
   "content" | "type" | "description" | "tags" | "application" | "encryptedDataKey" | "others"
 >;
 
-const placed = ({ namespace, group, id }: Key) => ({ namespace, group, dataId: id });
+const keyParams = ({ namespace, group, id }: ConfigKey) => ({ namespace, group, dataId: id });
 
-/** One part of a change: a publish over `live`, or a removal of it, and of nothing else. */
-export type Part = { key: Key; live: { md5: string } | undefined; wanted: Wanted | undefined };
+/**
+ * A conditional write: publishes `wanted`, or deletes if it is `undefined`, provided the config still matches `live`.
+ */
+export type ConfigWrite = { key: ConfigKey; live: { md5: string } | undefined; wanted: ConfigVersion | undefined };
 
-function sent({ key, live, wanted }: Part): object {
-  const over = live === undefined ? { only: "new" } : { expectedMd5: live.md5 };
-  if (wanted === undefined) return { remove: { ...placed(key), ...over } };
-  const { content, type, description, tags, application, encryptedDataKey, others } = wanted;
-  const said = { content, type, description, tags, app: application, encryptedDataKey, ...others };
-  return { publish: { ...placed(key), ...said, ...over } };
+function toWireChange({ key, live, wanted: desired }: ConfigWrite): object {
+  const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 };
+  if (desired === undefined) return { remove: { ...keyParams(key), ...precondition } };
+  const { content, type, description, tags, application, encryptedDataKey, others } = desired;
+  const fields = { content, type, description, tags, app: application, encryptedDataKey, ...others };
+  return { publish: { ...keyParams(key), ...fields, ...precondition } };
 }
 
 /**
- * Makes all of them or none. Gives the revision, by which they can be undone.
+ * Applies the writes atomically. Returns the revision, which `rollBack` accepts.
  *
- * @throws {Trouble} `isConflict` when something else is there, or nothing; `part` says where, from 1
+ * @throws {ApiError} a conflict (`isConflict`) if a precondition fails; `part` identifies the write
  */
-export async function change(parts: Part[]): Promise<number> {
-  const json = { changes: parts.map(sent) };
-  return ((await ask("POST", "/quorate/v1/changes", { json })) as { revision: number }).revision;
+export async function applyChanges(parts: ConfigWrite[]): Promise<number> {
+  const json = { changes: parts.map(toWireChange) };
+  return ((await requestJson("POST", "/quorate/v1/changes", { json })) as { revision: number }).revision;
 }
 
 /**
- * Puts back what one command changed, or what one record tells of.
+ * Rolls back all changes of a revision, or the change of one history record.
  *
- * @throws {Trouble} `isConflict` when somebody has written it since
+ * @throws {ApiError} a conflict (`isConflict`) if a config has changed since
  */
-export async function undo(json: { revision: number } | { history: number }): Promise<void> {
-  await ask("POST", "/quorate/v1/changes/rollback", { json });
+export async function rollBack(json: { revision: number } | { history: number }): Promise<void> {
+  await requestJson("POST", "/quorate/v1/changes/rollback", { json });
 }
 
 export interface Listener {
@@ -212,29 +225,33 @@ export interface Listener {
 }
 
 export interface Listeners {
-  /** These count also those that are not among the items. */
+  /** `total` and `current` include listeners beyond those in `items`. */
   total: number;
   current: number;
-  /** So many nodes did not say who listens there. */
+  /** Number of nodes that did not report their listeners. */
   silentNodes: number;
   items: Listener[];
 }
 
-/** Who listens, those with an old version first. */
-export async function listeners(key: Key, signal?: AbortSignal): Promise<Listeners> {
-  const found = await ask("GET", `${LIST}/clients`, { params: placed(key), signal });
+/** Returns a config's listeners, outdated ones first. */
+export async function getListeners(key: ConfigKey, signal?: AbortSignal): Promise<Listeners> {
+  const found = await requestJson("GET", `${LIST}/clients`, { params: keyParams(key), signal });
   const { clients, ...counts } = found as Omit<Listeners, "items"> & { clients: Listener[] };
   return { ...counts, items: clients };
 }
 
-export interface Mistake {
+export interface SyntaxProblem {
   line: number;
   column: number;
   text: string;
 }
 
-/** Why a content cannot be read as its type. */
-export async function mistakeIn(type: string, content: string, signal?: AbortSignal): Promise<Mistake | undefined> {
-  const answer = await ask("POST", `${LIST}/check`, { json: { type, content }, signal });
-  return (answer as { mistake: Mistake | null }).mistake ?? undefined;
+/** Returns the syntax error in the content, or `undefined` if it is valid for its type. */
+export async function checkSyntax(
+  type: string,
+  content: string,
+  signal?: AbortSignal,
+): Promise<SyntaxProblem | undefined> {
+  const response = await requestJson("POST", `${LIST}/check`, { json: { type, content }, signal });
+  return (response as { mistake: SyntaxProblem | null }).mistake ?? undefined;
 }

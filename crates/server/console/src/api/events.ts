@@ -1,76 +1,76 @@
-// What others do, told as it happens. Only a page that is looked at asks: each request that is held takes one of
-// the few connections that a browser has for a server.
+// Change events, received by long polling. Only visible tabs poll, because each pending request occupies one of the few
+// connections that a browser opens per host.
 
 import { signal } from "@preact/signals";
 
-import { ask, Trouble } from "./client.ts";
+import { requestJson, ApiError } from "./client.ts";
 
-export interface News {
+export interface ServerEvents {
   configs: { namespace: string; group: string; dataId: string }[];
   services: { namespace: string; group: string; name: string }[];
-  /** What is to be read anew as a whole. */
+  /** Resource kinds that must be refetched in full. */
   again: ("configs" | "services" | "namespaces" | "members" | "access")[];
 }
 
-/** Whether what is read from now on is followed. */
-export const isFollowing = signal(false);
+/** Set after the first poll ends, so that data read afterward misses no change event. */
+export const isEventFeedReady = signal(false);
 
-const followers = new Set<(news: News) => void>();
+const subscribers = new Set<(events: ServerEvents) => void>();
 
-/** Tells of all that happens, until it is ended. */
-export function follow(told: (news: News) => void): () => void {
-  followers.add(told);
-  return () => followers.delete(told);
+/** Subscribes to all events. Returns a function that unsubscribes. */
+export function subscribe(subscriber: (events: ServerEvents) => void): () => void {
+  subscribers.add(subscriber);
+  return () => subscribers.delete(subscriber);
 }
 
-const [PAUSE_MS, LONGEST_PAUSE_MS] = [1000, 30_000];
+const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [1000, 30_000];
 
-const whenLookedAt = (): Promise<void> =>
+const waitUntilVisible = (): Promise<void> =>
   new Promise((resolve) => {
-    const look = () => {
+    const check = () => {
       if (document.hidden) return;
-      removeEventListener("visibilitychange", look, true);
+      removeEventListener("visibilitychange", check, true);
       resolve();
     };
-    addEventListener("visibilitychange", look, true);
-    look();
+    addEventListener("visibilitychange", check, true);
+    check();
   });
 
-let hasBegun = false;
+let isStarted = false;
 
-/** Asks for what happens, for as long as the page is open. */
-export async function followServer(): Promise<void> {
-  if (hasBegun) return;
-  hasBegun = true;
+/** Polls for events until the page is closed. Later calls do nothing. */
+export async function pollEvents(): Promise<void> {
+  if (isStarted) return;
+  isStarted = true;
   let after: string | undefined;
-  let pause = PAUSE_MS;
+  let backoffMs = MIN_BACKOFF_MS;
   let hasFailed = false;
   for (;;) {
-    await whenLookedAt();
-    const control = new AbortController();
-    const { signal: stop } = control;
-    addEventListener("visibilitychange", () => document.hidden && control.abort(), { capture: true, signal: stop });
+    await waitUntilVisible();
+    const controller = new AbortController();
+    const { signal: stop } = controller;
+    addEventListener("visibilitychange", () => document.hidden && controller.abort(), { capture: true, signal: stop });
     try {
-      const told = await ask("GET", "/quorate/v1/events", { params: { after }, signal: stop });
-      const { next, ...news } = told as News & { next: string };
+      const response = await requestJson("GET", "/quorate/v1/events", { params: { after }, signal: stop });
+      const { next, ...events } = response as ServerEvents & { next: string };
       after = next;
-      pause = PAUSE_MS;
-      // What pages asked for meanwhile has failed as well.
-      if (hasFailed) news.again = ["configs", "services", "namespaces", "members", "access"];
+      backoffMs = MIN_BACKOFF_MS;
+      // Page requests probably failed during the outage too, so refetch everything.
+      if (hasFailed) events.again = ["configs", "services", "namespaces", "members", "access"];
       hasFailed = false;
-      for (const tell of followers) tell(news);
-    } catch (why) {
+      for (const notify of subscribers) notify(events);
+    } catch (cause) {
       if (!stop.aborted) {
         hasFailed = true;
-        // Nobody waits for a page because news cannot be had.
-        isFollowing.value = true;
-        // A node of another release does not read what this one has said.
-        if (why instanceof Trouble && why.status === 400) after = undefined;
-        await new Promise((resolve) => setTimeout(resolve, pause));
-        pause = Math.min(2 * pause, LONGEST_PAUSE_MS);
+        // Render pages even if events are unavailable.
+        isEventFeedReady.value = true;
+        // A node that runs another release may reject the cursor.
+        if (cause instanceof ApiError && cause.status === 400) after = undefined;
+        await new Promise((resolve) => setTimeout(resolve, backoffMs));
+        backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);
       }
     }
-    control.abort();
-    isFollowing.value = true;
+    controller.abort();
+    isEventFeedReady.value = true;
   }
 }

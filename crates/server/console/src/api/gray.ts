@@ -1,13 +1,13 @@
-// A release that some clients are given before all others.
+// Gray release API. A gray release serves a different version of a config to selected clients.
 
-import { call } from "./client.ts";
-import type { Key, Wanted } from "./configs.ts";
+import { requestData } from "./client.ts";
+import type { ConfigKey, ConfigVersion } from "./configs.ts";
 
-export interface Gray {
+export interface GrayRelease {
   content: string;
   md5: string;
   encryptedDataKey: string;
-  /** Addresses of the clients that are given it. */
+  /** IP addresses of the targeted clients. */
   clients: string[];
 }
 
@@ -19,10 +19,14 @@ interface WireGray {
 }
 
 const PATH = "/v3/console/cs/config";
-const named = ({ namespace, group, id }: Key) => ({ namespaceId: namespace, groupName: group, dataId: id });
+const nacosKeyParams = ({ namespace, group, id }: ConfigKey) => ({
+  namespaceId: namespace,
+  groupName: group,
+  dataId: id,
+});
 
-export async function gray(key: Key, signal?: AbortSignal): Promise<Gray | undefined> {
-  const found = await call<WireGray | null>("GET", `${PATH}/beta`, { params: named(key), signal });
+export async function getGrayRelease(key: ConfigKey, signal?: AbortSignal): Promise<GrayRelease | undefined> {
+  const found = await requestData<WireGray | null>("GET", `${PATH}/beta`, { params: nacosKeyParams(key), signal });
   if (found === null) return undefined;
   const { expr } = JSON.parse(found.grayRule) as { expr: string };
   const { content, md5 } = found;
@@ -30,15 +34,15 @@ export async function gray(key: Key, signal?: AbortSignal): Promise<Gray | undef
   return { content, md5, encryptedDataKey: found.encryptedDataKey ?? "", clients };
 }
 
-/** Begins one, or replaces what is there of it. */
-export async function beginGray(key: Key, wanted: Wanted, clients: string[]): Promise<void> {
-  const { content, type, description, tags, application, encryptedDataKey, others } = wanted;
-  const said = { content, type, desc: description, configTags: tags, appName: application, encryptedDataKey };
-  const params = { ...named(key), ...said, ...others };
-  await call("POST", PATH, { params, headers: { betaIps: clients.join(",") } });
+/** Starts a gray release, or replaces the existing one. */
+export async function publishGrayRelease(key: ConfigKey, desired: ConfigVersion, clients: string[]): Promise<void> {
+  const { content, type, description, tags, application, encryptedDataKey, others } = desired;
+  const fields = { content, type, desc: description, configTags: tags, appName: application, encryptedDataKey };
+  const params = { ...nacosKeyParams(key), ...fields, ...others };
+  await requestData("POST", PATH, { params, headers: { betaIps: clients.join(",") } });
 }
 
-/** Everybody is given what is live. */
-export async function endGray(key: Key): Promise<void> {
-  await call("DELETE", `${PATH}/beta`, { params: named(key) });
+/** Stops the gray release, so that all clients receive the live version. */
+export async function stopGrayRelease(key: ConfigKey): Promise<void> {
+  await requestData("DELETE", `${PATH}/beta`, { params: nacosKeyParams(key) });
 }

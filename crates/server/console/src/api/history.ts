@@ -1,26 +1,26 @@
-// What was written: of one configuration, or of all.
+// Config history API.
 
-import { ask, call, isAbsent } from "./client.ts";
-import type { Key, Wanted } from "./configs.ts";
+import { requestJson, requestData, isNotFound } from "./client.ts";
+import type { ConfigKey, ConfigVersion } from "./configs.ts";
 
 export type Operation =
   | "made"
   | "changed"
   | "deleted"
-  /** What was there before the oldest record that is kept. */
+  /** A placeholder for the version that preceded the oldest retained record. */
   | "earlier";
 
-/** One change of a configuration. */
-export interface Change extends Key {
+/** A history entry. */
+export interface Change extends ConfigKey {
   number: number;
   operation: Operation;
   time: number;
   user: string;
   address: string;
   revision: number;
-  /** Why, where it was no publish. */
+  /** The operation that caused the change. Empty for an ordinary publish. */
   cause: "" | "import" | "clone" | "rollback";
-  /** For some clients only. */
+  /** Whether the change applies to a gray release. */
   isGray: boolean;
 }
 
@@ -40,7 +40,7 @@ interface WireChange {
 
 const OPERATIONS = { create: "made", update: "changed", remove: "deleted" } as const;
 
-const changeOf = ({ id, dataId, grayName, cause, operation, ...same }: WireChange): Change => ({
+const toChange = ({ id, dataId, grayName, cause, operation, ...same }: WireChange): Change => ({
   ...same,
   number: id,
   id: dataId,
@@ -49,33 +49,33 @@ const changeOf = ({ id, dataId, grayName, cause, operation, ...same }: WireChang
   isGray: grayName !== null,
 });
 
-/** Some of a list, and where it goes on. */
-export interface Batch<T> {
+/** A page of results and the cursor of the next page. */
+export interface CursorPage<T> {
   items: T[];
   next: string | null;
 }
 
-export interface Changed {
+export interface HistoryFilter {
   namespace?: string | undefined;
   group?: string | undefined;
   id?: string | undefined;
-  /** Only what is not there any more. */
+  /** Restricts the results to deleted configs. */
   isRemoved?: boolean;
 }
 
-/** Changes, newest first. */
-export async function changes(
-  { namespace, group, id, isRemoved }: Changed,
+/** Returns a page of history entries, newest first. */
+export async function listHistory(
+  { namespace, group, id, isRemoved }: HistoryFilter,
   after: string | undefined,
   signal: AbortSignal,
-): Promise<Batch<Change>> {
+): Promise<CursorPage<Change>> {
   const params = { namespace, group, dataId: id, removed: isRemoved, limit: 50, after };
-  const found = await ask("GET", "/quorate/v1/history", { params, signal });
+  const found = await requestJson("GET", "/quorate/v1/history", { params, signal });
   const { records, next } = found as { records: WireChange[]; next: string | null };
-  return { items: records.map(changeOf), next };
+  return { items: records.map(toChange), next };
 }
 
-type More = Partial<Record<"type" | "c_desc" | "config_tags" | "c_use" | "effect" | "c_schema", string>>;
+type ExtInfo = Partial<Record<"type" | "c_desc" | "config_tags" | "c_use" | "effect" | "c_schema", string>>;
 
 interface WireRecord {
   content: string;
@@ -84,27 +84,27 @@ interface WireRecord {
   extInfo: string | null;
 }
 
-/** What a record keeps: the content that was replaced or deleted, or the first one. */
-export async function record(
-  { namespace, group, id }: Key,
+/** Returns the version stored in a record: the previous one for an update or delete, the new one for a create. */
+export async function getHistoryRecord(
+  { namespace, group, id }: ConfigKey,
   number: number,
   signal?: AbortSignal,
-): Promise<Wanted | undefined> {
+): Promise<ConfigVersion | undefined> {
   const params = { namespaceId: namespace, groupName: group, dataId: id, nid: number };
   try {
-    const found = await call<WireRecord>("GET", "/v3/console/cs/history", { params, signal });
-    const more = JSON.parse(found.extInfo || "{}") as More;
+    const found = await requestData<WireRecord>("GET", "/v3/console/cs/history", { params, signal });
+    const extInfo = JSON.parse(found.extInfo || "{}") as ExtInfo;
     return {
       content: found.content,
-      type: more.type ?? "text",
-      description: more.c_desc ?? "",
-      tags: more.config_tags ?? "",
+      type: extInfo.type ?? "text",
+      description: extInfo.c_desc ?? "",
+      tags: extInfo.config_tags ?? "",
       application: found.appName ?? "",
       encryptedDataKey: found.encryptedDataKey ?? "",
-      others: { use: more.c_use ?? "", effect: more.effect ?? "", schema: more.c_schema ?? "" },
+      others: { use: extInfo.c_use ?? "", effect: extInfo.effect ?? "", schema: extInfo.c_schema ?? "" },
     };
   } catch (error) {
-    if (isAbsent(error)) return undefined;
+    if (isNotFound(error)) return undefined;
     throw error;
   }
 }

@@ -1,29 +1,29 @@
-// Logging in at an issuer: the browser goes there and comes back with a code, which the server changes for a token.
+// OIDC login with the authorization code flow. The server exchanges the code for a token.
 
-import { enter } from "../session.ts";
-import { type Returned, returnTo } from "../oidc_callback.ts";
-import { ask } from "./client.ts";
+import { startSession } from "../session.ts";
+import { type OidcCallback, savePendingLogin } from "../oidc_callback.ts";
+import { requestJson } from "./client.ts";
 
 const PATH = "/quorate/v1/login";
 
-/** Where one can log in beside the cluster itself. */
-export async function issuers(): Promise<string[]> {
-  const told = (await ask("GET", PATH, { isAnonymous: true })) as { issuers: string[] } | undefined;
-  return told?.issuers ?? [];
+/** Returns the names of the issuers that offer browser login. */
+export async function listLoginIssuers(): Promise<string[]> {
+  const response = (await requestJson("GET", PATH, { isAnonymous: true })) as { issuers: string[] } | undefined;
+  return response?.issuers ?? [];
 }
 
-/** Leaves the page for an issuer's. */
-export async function goTo(issuer: string): Promise<void> {
-  const told = await ask("POST", `${PATH}/begin`, { json: { issuer }, isAnonymous: true });
-  const { address, kept } = told as { address: string; kept: unknown };
-  returnTo(kept);
+/** Redirects the browser to the provider's login page. */
+export async function beginOidcLogin(issuer: string): Promise<void> {
+  const response = await requestJson("POST", `${PATH}/begin`, { json: { issuer }, isAnonymous: true });
+  const { address, kept } = response as { address: string; kept: unknown };
+  savePendingLogin(kept);
   location.assign(address);
 }
 
-/** Logs in whoever has come back. */
-export async function logInReturned({ kept, code, state, iss }: Returned): Promise<void> {
+/** Sends the authorization code to the server and starts the session. */
+export async function completeOidcLogin({ kept, code, state, iss }: OidcCallback): Promise<void> {
   const json = { kept, code, state, iss };
-  const told = await ask("POST", `${PATH}/end`, { json, isAnonymous: true });
-  const { username, accessToken } = told as { username: string; accessToken: string };
-  enter(username, accessToken);
+  const response = await requestJson("POST", `${PATH}/end`, { json, isAnonymous: true });
+  const { username, accessToken } = response as { username: string; accessToken: string };
+  startSession(username, accessToken);
 }

@@ -1,35 +1,35 @@
-// A text that is looked for in data ids and contents.
+// Text search in data IDs and config content.
 
-import { ask } from "./client.ts";
-import type { Batch } from "./history.ts";
+import { requestJson } from "./client.ts";
+import type { CursorPage } from "./history.ts";
 
 export interface Match {
   namespace: string;
   group: string;
   dataId: string;
-  /** From 1; `null` where the name has the text. */
+  /** 1-based line number, or `null` for a match in the data ID. */
   line: number | null;
   column: number;
   before: string;
   match: string;
   after: string;
-  /** Something is missing behind. */
+  /** Whether the end of the line is truncated. */
   isCut: boolean;
 }
 
-/** Shown of one configuration. */
-export const LINES = 5;
+/** Maximum number of matching lines shown per config. */
+export const MAX_LINES_PER_CONFIG = 5;
 
-/** Some matches, perhaps none: the server looks at so much and no more in one go. */
+/** Returns a page of matches. It can be empty before the end, because the server limits the work per request. */
 export async function search(
   text: string,
   namespace: string | undefined,
   after: string | undefined,
   signal: AbortSignal,
-): Promise<Batch<Match>> {
-  // The name is one, too, and one more tells that there are more.
-  const params = { text, namespace, after, limit: 100, lines: LINES + 2 };
-  const found = await ask("GET", "/quorate/v1/search", { params, signal });
+): Promise<CursorPage<Match>> {
+  // Two extra matches: one for the data ID, and one to detect that more lines match.
+  const params = { text, namespace, after, limit: 100, lines: MAX_LINES_PER_CONFIG + 2 };
+  const found = await requestJson("GET", "/quorate/v1/search", { params, signal });
   const { matches, next } = found as { matches: Match[]; next: string | null };
   return { items: matches, next };
 }

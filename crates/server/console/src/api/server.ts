@@ -1,29 +1,29 @@
-// The server itself: logging in, its nodes, namespaces.
+// API for password login, cluster status, namespaces and the caller's permissions.
 
-import { enter, stage } from "../session.ts";
-import { ask, call } from "./client.ts";
+import { startSession, stage } from "../session.ts";
+import { requestJson, requestData } from "./client.ts";
 
-/** Finds out whether one has to log in. */
-export async function begin(): Promise<void> {
-  const state = (await ask("GET", "/v3/console/server/state")) as { login_page_enabled: string };
+/** Asks the server whether login is required, and sets `stage`. */
+export async function loadAuthState(): Promise<void> {
+  const state = (await requestJson("GET", "/v3/console/server/state")) as { login_page_enabled: string };
   if (stage.value === "unknown") stage.value = state.login_page_enabled === "true" ? "closed" : "open";
 }
 
-interface Told {
+interface LoginResponse {
   accessToken: string;
   username: string;
 }
 
 export async function logIn(username: string, password: string): Promise<void> {
   const params = { username, password };
-  // A token that has ended counts before the password.
-  const told = (await ask("POST", "/v3/auth/user/login", { params, isAnonymous: true })) as Told;
-  enter(told.username, told.accessToken);
+  // Omit the token: the server checks it before the password and would reject an expired one.
+  const response = (await requestJson("POST", "/v3/auth/user/login", { params, isAnonymous: true })) as LoginResponse;
+  startSession(response.username, response.accessToken);
 }
 
-/** Old tokens end with the old password. */
+/** Changes the password and logs in again, because the change revokes existing tokens. */
 export async function changePassword(username: string, newPassword: string): Promise<void> {
-  await call("PUT", "/v3/auth/user", { params: { username, newPassword } });
+  await requestData("PUT", "/v3/auth/user", { params: { username, newPassword } });
   await logIn(username, newPassword);
 }
 
@@ -50,10 +50,10 @@ export interface Cluster {
   problems: string[];
 }
 
-export const cluster = async (signal?: AbortSignal): Promise<Cluster> =>
-  (await ask("GET", "/quorate/v1/cluster", { signal })) as Cluster;
+export const getCluster = async (signal?: AbortSignal): Promise<Cluster> =>
+  (await requestJson("GET", "/quorate/v1/cluster", { signal })) as Cluster;
 
-/** How much there is of what somebody may read. */
+/** Counts of the resources that the caller can read. */
 export interface Counts {
   configs: number;
   services: number;
@@ -61,17 +61,17 @@ export interface Counts {
   healthyInstances: number;
 }
 
-export const counts = async (signal?: AbortSignal): Promise<Counts> =>
-  (await ask("GET", "/quorate/v1/counts", { signal })) as Counts;
+export const getCounts = async (signal?: AbortSignal): Promise<Counts> =>
+  (await requestJson("GET", "/quorate/v1/counts", { signal })) as Counts;
 
-/** How many clients are connected by gRPC, by the HTTP address of their node. Who may not see it is told nothing. */
-export async function connections(signal?: AbortSignal): Promise<Map<string, number>> {
+/** Returns gRPC connection counts by node HTTP address. Empty if the request is denied or fails. */
+export async function getConnectionCounts(signal?: AbortSignal): Promise<Map<string, number>> {
   interface Load {
     address: string;
     sdkConCount: number;
   }
   const path = "/nacos/v3/admin/core/loader/cluster";
-  const loads = await call<{ detail: Load[] }>("GET", path, { signal }).catch(() => ({ detail: [] as Load[] }));
+  const loads = await requestData<{ detail: Load[] }>("GET", path, { signal }).catch(() => ({ detail: [] as Load[] }));
   return new Map(loads.detail.map((it) => [it.address, it.sdkConCount]));
 }
 
@@ -91,8 +91,8 @@ interface WireNamespace {
 
 const NAMESPACE = "/v3/console/core/namespace";
 
-export async function namespaces(signal?: AbortSignal): Promise<Namespace[]> {
-  const all = await call<WireNamespace[]>("GET", `${NAMESPACE}/list`, { signal });
+export async function listNamespaces(signal?: AbortSignal): Promise<Namespace[]> {
+  const all = await requestData<WireNamespace[]>("GET", `${NAMESPACE}/list`, { signal });
   return all.map((it) => ({
     id: it.namespace,
     name: it.namespaceShowName,
@@ -103,39 +103,39 @@ export async function namespaces(signal?: AbortSignal): Promise<Namespace[]> {
 
 export async function createNamespace(id: string, name: string, description: string): Promise<void> {
   const params = { customNamespaceId: id, namespaceName: name, namespaceDesc: description };
-  await call("POST", NAMESPACE, { params });
+  await requestData("POST", NAMESPACE, { params });
 }
 
 export async function editNamespace(id: string, name: string, description: string): Promise<void> {
   const params = { namespaceId: id, namespaceName: name, namespaceDesc: description };
-  await call("PUT", NAMESPACE, { params });
+  await requestData("PUT", NAMESPACE, { params });
 }
 
-/** Refused while it holds configurations. */
+/** Deletes a namespace. Fails if it still contains configs. */
 export async function removeNamespace(id: string): Promise<void> {
-  await call("DELETE", NAMESPACE, { params: { namespaceId: id } });
+  await requestData("DELETE", NAMESPACE, { params: { namespaceId: id } });
 }
 
-/** Another node leads. */
-export async function handOver(to: string): Promise<void> {
-  await ask("POST", "/quorate/v1/cluster/change", { json: { transfer: { to } } });
+/** Transfers Raft leadership to the node with this ID. */
+export async function transferLeadership(to: string): Promise<void> {
+  await requestJson("POST", "/quorate/v1/cluster/change", { json: { transfer: { to } } });
 }
 
-/** What somebody may do: `r` read, `w` write, `a` administer. */
+/** The caller's permissions, as action letters: `r` (read), `w` (write) and `a` (admin). */
 export interface Me {
   user: string;
   isAdmin: boolean;
   areas: Record<string, string>;
   namespaces: Record<string, string>;
-  /** To the one thing that was asked about. */
+  /** Actions allowed on the requested config or service. */
   key: string | null;
 }
 
-/** Of a configuration, or of a service. */
-export type One = { namespace: string; group: string } & ({ id: string } | { name: string });
+/** The key of a config or a service. */
+export type ResourceKey = { namespace: string; group: string } & ({ id: string } | { name: string });
 
-export async function me(of?: One, signal?: AbortSignal): Promise<Me> {
-  const named = of && ("id" in of ? { dataId: of.id } : { service: of.name });
-  const params = { namespace: of?.namespace, group: of?.group, ...named };
-  return (await ask("GET", "/quorate/v1/me", { params, signal })) as Me;
+export async function getMe(resource?: ResourceKey, signal?: AbortSignal): Promise<Me> {
+  const named = resource && ("id" in resource ? { dataId: resource.id } : { service: resource.name });
+  const params = { namespace: resource?.namespace, group: resource?.group, ...named };
+  return (await requestJson("GET", "/quorate/v1/me", { params, signal })) as Me;
 }

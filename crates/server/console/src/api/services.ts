@@ -1,7 +1,7 @@
-// Services, their instances and who subscribed to them.
+// Naming API: services, instances and subscribers.
 
-import { ask } from "./client.ts";
-import { type Found, MOST } from "./configs.ts";
+import { requestJson } from "./client.ts";
+import { type Page, MAX_PAGE_SIZE } from "./configs.ts";
 
 export interface ServiceKey {
   namespace: string;
@@ -13,47 +13,47 @@ export interface ServiceRow extends ServiceKey {
   clusters: number;
   instances: number;
   healthy: number;
-  /** Those that clients may be given. */
+  /** Number of enabled instances. */
   enabled: number;
-  /** So few are healthy that all are given to clients. */
+  /** Whether the protection threshold is reached, so that clients also receive unhealthy instances. */
   isProtected: boolean;
 }
 
 export interface ServiceFilter {
-  /** Absent: all. */
+  /** If absent, all namespaces are searched. */
   namespace?: string | undefined;
-  /** A text in the name or the group. */
+  /** Substring of the service name or group. */
   name?: string;
-  /** That of an instance, or how it begins. */
+  /** An instance address, or a prefix of one. */
   address?: string;
-  /** `health`: those with unhealthy instances first. */
+  /** `health` lists services with unhealthy instances first. */
   sort?: "name" | "health";
 }
 
 const PATH = "/quorate/v1/services";
 
-const named = ({ namespace, group, name }: ServiceKey) => ({ namespace, group, service: name });
+const keyParams = ({ namespace, group, name }: ServiceKey) => ({ namespace, group, service: name });
 
-/** A page of what fits, counted from 0. */
+/** Returns one page of matching services. `page` is 0-based. */
 export async function findServices(
   { namespace, name, address, sort }: ServiceFilter,
   page: number,
   size: number,
   signal?: AbortSignal,
-): Promise<Found<ServiceRow>> {
+): Promise<Page<ServiceRow>> {
   const filter = { namespace, name: name || undefined, address: address || undefined, sort };
-  const found = await ask("GET", PATH, { params: { ...filter, skip: page * size, limit: size }, signal });
+  const found = await requestJson("GET", PATH, { params: { ...filter, skip: page * size, limit: size }, signal });
   const { total, services } = found as { total: number; services: ServiceRow[] };
   return { total, items: services };
 }
 
-export interface Place {
+export interface InstanceAddress {
   ip: string;
   port: number;
   cluster: string;
 }
 
-export interface Instance extends Place {
+export interface Instance extends InstanceAddress {
   weight: number;
   isHealthy: boolean;
   isEnabled: boolean;
@@ -61,28 +61,32 @@ export interface Instance extends Place {
   metadata: Record<string, string>;
 }
 
-/** Those of all clusters, the unhealthy first; of one address where one is named. */
-export async function instancesOf(key: ServiceKey, address: string, signal?: AbortSignal): Promise<Found<Instance>> {
-  const params = { ...named(key), address: address || undefined, limit: MOST };
-  const { total, instances } = (await ask("GET", `${PATH}/instances`, { params, signal })) as {
+/** Returns the instances of all clusters, unhealthy ones first. A non-empty `address` filters them. */
+export async function listInstances(key: ServiceKey, address: string, signal?: AbortSignal): Promise<Page<Instance>> {
+  const params = { ...keyParams(key), address: address || undefined, limit: MAX_PAGE_SIZE };
+  const { total, instances } = (await requestJson("GET", `${PATH}/instances`, { params, signal })) as {
     total: number;
     instances: Instance[];
   };
   return { total, items: instances };
 }
 
-/** What an operator says of instances: it counts, whatever they register later. What is absent stays. */
-export interface Said {
+/** Operator overrides, which take precedence over later registrations. Absent fields are unchanged. */
+export interface InstanceOverride {
   weight?: number | undefined;
   isEnabled?: boolean | undefined;
-  /** `null` takes a name away that an operator had put there. */
+  /** A `null` value removes an earlier override of that key. */
   metadata?: Record<string, string | null> | undefined;
 }
 
-/** All of them, or none. */
-export async function setInstances(key: ServiceKey, places: Place[], said: Said): Promise<void> {
-  const instances = places.map(({ ip, port, cluster }) => ({ ip, port, cluster }));
-  await ask("POST", `${PATH}/instances`, { json: { ...named(key), instances, ...said } });
+/** Applies the override to all the instances atomically. */
+export async function updateInstances(
+  key: ServiceKey,
+  addresses: InstanceAddress[],
+  override: InstanceOverride,
+): Promise<void> {
+  const instances = addresses.map(({ ip, port, cluster }) => ({ ip, port, cluster }));
+  await requestJson("POST", `${PATH}/instances`, { json: { ...keyParams(key), instances, ...override } });
 }
 
 export interface Subscriber {
@@ -92,13 +96,13 @@ export interface Subscriber {
   agent: string;
 }
 
-/** `silentNodes`: so many did not say who subscribed there. */
-export async function subscribersOf(
+/** Returns a service's subscribers. `silentNodes` counts the nodes that did not report theirs. */
+export async function listSubscribers(
   key: ServiceKey,
   signal?: AbortSignal,
-): Promise<Found<Subscriber> & { silentNodes: number }> {
-  const params = { ...named(key), limit: MOST };
-  const { total, silentNodes, subscribers } = (await ask("GET", `${PATH}/subscribers`, { params, signal })) as {
+): Promise<Page<Subscriber> & { silentNodes: number }> {
+  const params = { ...keyParams(key), limit: MAX_PAGE_SIZE };
+  const { total, silentNodes, subscribers } = (await requestJson("GET", `${PATH}/subscribers`, { params, signal })) as {
     total: number;
     silentNodes: number;
     subscribers: Subscriber[];

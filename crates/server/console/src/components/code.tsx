@@ -1,113 +1,123 @@
-// A content that is edited, or two that are compared. The editor is fetched when it is first needed.
+// Editor and diff components. The editor bundle is loaded on first use.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import type { Open } from "../editor/editor.ts";
+import type { EditorHandle } from "../editor/editor.ts";
 import { isNarrow } from "../preferences.ts";
-import { language, say } from "../i18n.ts";
-import { useMistake } from "../editor/validate.ts";
+import { language, t } from "../i18n.ts";
+import { useSyntaxCheck } from "../editor/validate.ts";
 
 type Editor = typeof import("../editor/editor.ts");
 
-/** Opens in an element whatever `open` makes; anew when one of `of` changes. */
-function useEditor(open: (editor: Editor, host: HTMLElement) => Open, of: readonly unknown[]) {
+/** Loads the editor bundle and mounts the view that `open` creates. Recreates the view when `deps` change. */
+function useEditor(open: (editor: Editor, host: HTMLElement) => EditorHandle, deps: readonly unknown[]) {
   const host = useRef<HTMLDivElement>(null);
-  const current = useRef<Open | undefined>(undefined);
+  const current = useRef<EditorHandle | undefined>(undefined);
   const [isMissing, setMissing] = useState(false);
   useEffect(() => {
-    let isGone = false;
+    let isUnmounted = false;
     import("../editor/editor.ts").then(
       (editor) => {
-        if (!isGone && host.current !== null) current.current = open(editor, host.current);
+        if (!isUnmounted && host.current !== null) current.current = open(editor, host.current);
       },
       () => setMissing(true),
     );
     return () => {
-      isGone = true;
+      isUnmounted = true;
       current.current?.close();
       current.current = undefined;
     };
-  }, [...of, language.value]);
+  }, [...deps, language.value]);
   return { host, current, isMissing };
 }
 
-function NewerConsole(): JSX.Element {
+function ReloadPrompt(): JSX.Element {
   return (
     <div class="told" role="alert">
-      <p>{say("newerConsole")}</p>
+      <p>{t("newerConsole")}</p>
       <button type="button" class="button" onClick={() => location.reload()}>
-        {say("reload")}
+        {t("reload")}
       </button>
     </div>
   );
 }
 
-interface EditedProps {
+interface CodeEditorProps {
   text: string;
-  /** The same at any moment: somebody may have typed on since the page was drawn. */
+  /** Returns the current text, which can be newer than `text` if the user has typed since the last render. */
   now: () => string;
-  /** The line to begin at, from 1. */
+  /** 1-based line of the initial cursor position. */
   line?: number;
   format: string;
   label: string;
   onChange?: ((text: string) => void) | undefined;
 }
 
-/** An editor, and below it what is wrong with what it holds. */
-export function Edited({ text, now, line = 1, format, label, onChange }: EditedProps): JSX.Element {
-  const mistake = useMistake({ type: format, content: text });
+/** An editor that shows syntax errors below the content. */
+export function CodeEditor({ text, now, line = 1, format, label, onChange }: CodeEditorProps): JSX.Element {
+  const problem = useSyntaxCheck({ type: format, content: text });
   const isChinese = language.value === "zh";
-  const told = useRef(onChange);
-  told.current = onChange;
-  const wrong = useRef(mistake);
-  wrong.current = mistake;
-  const { host, current, isMissing } = useEditor((editor, place) => {
-    const heard = (typed: string) => told.current?.(typed);
-    const open = editor.edit(place, { text: now(), line, format, label, isChinese, onChange: onChange && heard });
-    open.mark(wrong.current?.line);
-    return open;
-  }, [label, onChange === undefined]);
+  const latestOnChange = useRef(onChange);
+  latestOnChange.current = onChange;
+  const latestProblem = useRef(problem);
+  latestProblem.current = problem;
+  const { host, current, isMissing } = useEditor(
+    (editor, element) => {
+      const handleChange = (typed: string) => latestOnChange.current?.(typed);
+      const open = editor.edit(element, {
+        text: now(),
+        line,
+        format,
+        label,
+        isChinese,
+        onChange: onChange && handleChange,
+      });
+      open.mark(latestProblem.current?.line);
+      return open;
+    },
+    [label, onChange === undefined],
+  );
   useEffect(() => current.current?.show(now()), [text]);
   useEffect(() => current.current?.setFormat(format), [format]);
-  // With each that is told: what was typed since may have taken the mark away.
-  useEffect(() => current.current?.mark(mistake?.line), [mistake]);
-  if (isMissing) return <NewerConsole />;
+  // Mark after every check, even for the same line, because an edit may have removed the highlight.
+  useEffect(() => current.current?.mark(problem?.line), [problem]);
+  if (isMissing) return <ReloadPrompt />;
   return (
     <>
       <div class="code" ref={host} />
-      {mistake !== undefined && (
+      {problem !== undefined && (
         <p class="warning" role="status">
-          {say("mistake", { n: mistake.line, why: mistake.text })}
+          {t("mistake", { n: problem.line, why: problem.text })}
         </p>
       )}
     </>
   );
 }
 
-interface ComparedProps {
-  /** What each side is. */
+interface DiffViewProps {
+  /** Captions of the two sides. */
   names: readonly [before: string, after: string];
   before: string;
-  /** How the later one begins: what is typed into it is told, and not given back. */
+  /** Initial text of the editable side. Do not pass edits back here: a new value recreates the view. */
   after: string;
-  /** The same at any moment, for when it is drawn anew. */
+  /** Returns the current text of the editable side, used when the view is recreated. */
   now?: () => string;
   format: string;
   label: string;
   onChange?: ((text: string) => void) | undefined;
 }
 
-export function Compared({ names, before, after, now, format, label, onChange }: ComparedProps): JSX.Element {
+export function DiffView({ names, before, after, now, format, label, onChange }: DiffViewProps): JSX.Element {
   const isChinese = language.value === "zh";
   const { host, isMissing } = useEditor(
-    (editor, place) => {
+    (editor, element) => {
       const shown = { before, after: now?.() ?? after, format, label, isChinese };
-      return editor.compare(place, { ...shown, isNarrow: isNarrow.value, onChange });
+      return editor.compare(element, { ...shown, isNarrow: isNarrow.value, onChange });
     },
     [before, after, format, label, isNarrow.value, onChange === undefined],
   );
-  if (isMissing) return <NewerConsole />;
+  if (isMissing) return <ReloadPrompt />;
   return (
     <>
       <div class="sides" aria-hidden="true">

@@ -1,16 +1,16 @@
-// A question in front of the page. Escape and the cross close it; the browser keeps the focus inside.
+// Modal dialogs. Escape and the close button dismiss them, and the browser traps the focus.
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
-import { textOf } from "../api/client.ts";
-import { say } from "../i18n.ts";
+import { errorMessage } from "../api/client.ts";
+import { t } from "../i18n.ts";
 import { Icon } from "./icon.tsx";
 
 interface DialogProps {
   title: string;
   isWide?: boolean;
-  /** Without it the dialog stays until what it asks for is done. */
+  /** If absent, the user cannot dismiss the dialog. */
   onClose?: () => void;
   children: ComponentChildren;
 }
@@ -27,19 +27,19 @@ export function Dialog({ title, isWide = false, onClose, children }: DialogProps
     event.preventDefault();
     onClose?.();
   };
-  // Who insists closes it all the same.
+  // Browsers close a dialog on a repeated Escape even if the cancel event is prevented.
   const reopen = () => {
     if (dialog.current?.isConnected === true && !dialog.current.open) dialog.current.showModal();
   };
-  const look = isWide ? "dialog wide" : "dialog";
+  const className = isWide ? "dialog wide" : "dialog";
   return (
-    <dialog ref={dialog} class={look} aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
+    <dialog ref={dialog} class={className} aria-labelledby={heading} onCancel={cancel} onClose={reopen}>
       <header>
         <h2 id={heading} tabIndex={-1} autofocus={isWide}>
           {title}
         </h2>
         {onClose !== undefined && (
-          <button type="button" class="quiet square" aria-label={say("close")} onClick={onClose}>
+          <button type="button" class="quiet square" aria-label={t("close")} onClick={onClose}>
             <Icon name="close" />
           </button>
         )}
@@ -49,21 +49,21 @@ export function Dialog({ title, isWide = false, onClose, children }: DialogProps
   );
 }
 
-interface AskedProps {
+interface FormDialogProps {
   title: string;
-  /** What the button that does it says. */
+  /** Label of the submit button. */
   action: string;
   isWide?: boolean;
   isDangerous?: boolean;
   isReady?: boolean;
-  /** Closes the dialog when it ends; why it failed is shown. */
+  /** Runs on submit. The dialog closes on success and shows the error on failure. */
   onDone: () => Promise<void>;
   onClose: () => void;
   children?: ComponentChildren;
 }
 
-/** A dialog with a form, or a question that is answered by doing it. */
-export function Asked(props: AskedProps): JSX.Element {
+/** A form or confirmation dialog with submit and cancel buttons. */
+export function FormDialog(props: FormDialogProps): JSX.Element {
   const { title, action, isWide = false, isDangerous = false, isReady = true, onDone, onClose, children } = props;
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState("");
@@ -71,8 +71,8 @@ export function Asked(props: AskedProps): JSX.Element {
     event.preventDefault();
     setBusy(true);
     setError("");
-    onDone().then(onClose, (why: unknown) => {
-      setError(textOf(why));
+    onDone().then(onClose, (cause: unknown) => {
+      setError(errorMessage(cause));
       setBusy(false);
     });
   };
@@ -87,7 +87,7 @@ export function Asked(props: AskedProps): JSX.Element {
         )}
         <footer>
           <button type="button" class="button" onClick={onClose}>
-            {say("cancel")}
+            {t("cancel")}
           </button>
           <button type="submit" class={isDangerous ? "button danger" : "button main"} disabled={isBusy || !isReady}>
             {action}

@@ -1,4 +1,4 @@
-// One line of a form: what is asked for, the place for it, and a hint.
+// Labeled form fields, and the empty state message.
 
 import type { ComponentChildren, JSX } from "preact";
 import { useId } from "preact/hooks";
@@ -12,13 +12,23 @@ interface FieldProps {
   type?: "text" | "password";
   isRequired?: boolean;
   isFirst?: boolean;
-  completes?: string;
+  autocomplete?: string;
 }
 
 export function Field(props: FieldProps): JSX.Element {
-  const { label, value, onInput, hint, error, type = "text", isRequired = false, isFirst = false, completes } = props;
+  const {
+    label,
+    value,
+    onInput,
+    hint,
+    error,
+    type = "text",
+    isRequired = false,
+    isFirst = false,
+    autocomplete,
+  } = props;
   const id = useId();
-  const said = error ?? hint;
+  const note = error ?? hint;
   return (
     <div class="field">
       <label for={id}>{label}</label>
@@ -27,17 +37,17 @@ export function Field(props: FieldProps): JSX.Element {
         type={type as "text"}
         value={value}
         required={isRequired}
-        // What is asked for first has the focus when it appears.
+        // Focus the form's first field when it mounts.
         ref={isFirst ? focusOnce : null}
         spellcheck={false}
-        autocomplete={completes ?? "off"}
+        autocomplete={autocomplete ?? "off"}
         aria-invalid={error !== undefined}
-        aria-describedby={said === undefined ? undefined : `${id}-said`}
+        aria-describedby={note === undefined ? undefined : `${id}-said`}
         onInput={(event) => onInput(event.currentTarget.value)}
       />
-      {said !== undefined && (
+      {note !== undefined && (
         <small id={`${id}-said`} class={error === undefined ? "" : "error"}>
-          {said}
+          {note}
         </small>
       )}
     </div>
@@ -52,25 +62,25 @@ function focusOnce(input: HTMLInputElement | null): void {
   queueMicrotask(() => input.focus());
 }
 
-interface ChoiceProps {
+interface SelectFieldProps {
   label: string;
   value: string;
   values: readonly string[];
-  /** What they are called; else as they are. */
+  /** Returns an option's label. Defaults to the value itself. */
   named?: (value: string) => string;
   onChange: (value: string) => void;
 }
 
-export function Choice({ label, value, values, named = String, onChange }: ChoiceProps): JSX.Element {
+export function SelectField({ label, value, values, named = String, onChange }: SelectFieldProps): JSX.Element {
   const id = useId();
   const all = values.includes(value) ? values : [value, ...values];
   return (
     <div class="field">
       <label for={id}>{label}</label>
       <select id={id} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
-        {all.map((known) => (
-          <option key={known} value={known}>
-            {named(known)}
+        {all.map((candidate) => (
+          <option key={candidate} value={candidate}>
+            {named(candidate)}
           </option>
         ))}
       </select>
@@ -78,8 +88,8 @@ export function Choice({ label, value, values, named = String, onChange }: Choic
   );
 }
 
-/** What is said where there is nothing to show. */
-export function Told({ text, children }: { text: string; children?: ComponentChildren }): JSX.Element {
+/** A message shown in place of missing content. */
+export function EmptyState({ text, children }: { text: string; children?: ComponentChildren }): JSX.Element {
   return (
     <div class="told">
       <p>{text}</p>

@@ -1,13 +1,13 @@
-// What a list is narrowed by. It stands in the address.
+// List filter inputs, stored in the URL's query parameters.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { asked, refine } from "../router.ts";
+import { queryParam, updateQuery } from "../router.ts";
 import { Icon } from "./icon.tsx";
 
-/** Who types fast asks once. */
-const PAUSE_MS = 150;
+/** Avoids a request per keystroke. */
+const DEBOUNCE_MS = 150;
 
 interface FilterProps {
   name: string;
@@ -17,26 +17,26 @@ interface FilterProps {
 }
 
 function Filter({ name, label, isFirst, hasFocus }: FilterProps): JSX.Element {
-  const said = asked(name);
-  const [text, setText] = useState(said);
+  const urlValue = queryParam(name);
+  const [text, setText] = useState(urlValue);
   const timer = useRef(0);
-  const sent = useRef(said);
+  const sent = useRef(urlValue);
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => {
     if (hasFocus) input.current?.focus();
   }, [hasFocus]);
   useEffect(() => {
-    // Changed from elsewhere, by going back for instance.
-    if (said !== sent.current) setText(said);
-    sent.current = said;
-  }, [said]);
+    // The URL was changed externally, for example by the Back button.
+    if (urlValue !== sent.current) setText(urlValue);
+    sent.current = urlValue;
+  }, [urlValue]);
   const type = (typed: string) => {
     setText(typed);
     clearTimeout(timer.current);
     timer.current = window.setTimeout(() => {
       sent.current = typed.trim();
-      refine({ [name]: typed.trim() });
-    }, PAUSE_MS);
+      updateQuery({ [name]: typed.trim() });
+    }, DEBOUNCE_MS);
   };
   useEffect(() => () => clearTimeout(timer.current), []);
   return (
@@ -58,15 +58,15 @@ function Filter({ name, label, isFirst, hasFocus }: FilterProps): JSX.Element {
 
 interface FiltersProps {
   fields: { name: string; label: string }[];
-  /** Whether the first is typed into at once. */
+  /** Whether to focus the first input on mount. */
   hasFocus?: boolean;
 }
 
 export function Filters({ fields, hasFocus = false }: FiltersProps): JSX.Element {
   return (
     <search class="filters">
-      {fields.map(({ name, label }, at) => (
-        <Filter key={name} name={name} label={label} isFirst={at === 0} hasFocus={hasFocus && at === 0} />
+      {fields.map(({ name, label }, index) => (
+        <Filter key={name} name={name} label={label} isFirst={index === 0} hasFocus={hasFocus && index === 0} />
       ))}
     </search>
   );

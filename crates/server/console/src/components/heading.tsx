@@ -1,28 +1,32 @@
-// The head of a page about one thing: the way back, its name, what can be done, and its parts.
+// The header of a detail page: back link, title, tabs and actions.
 
 import type { ComponentChildren, JSX } from "preact";
 
-import { asked, back, href, type PageName, page } from "../router.ts";
-import { say, type Word } from "../i18n.ts";
+import { queryParam, listHref, href, type PageName, page } from "../router.ts";
+import { t, type MessageKey } from "../i18n.ts";
 import { Icon } from "./icon.tsx";
 
 interface HeadingProps {
-  /** The list that it is in. */
+  /** The list page that the back link opens. */
   list: PageName;
   title: string;
   about: ComponentChildren;
-  tabs: readonly Word[];
-  tab: Word;
+  tabs: readonly MessageKey[];
+  tab: MessageKey;
   children?: ComponentChildren;
 }
 
 export function Heading({ list, title, about, tabs, tab, children }: HeadingProps): JSX.Element {
-  const same = { group: asked("group"), id: asked("id"), name: asked("name") };
+  const same = { group: queryParam("group"), id: queryParam("id"), name: queryParam("name") };
   const here = page.value ?? list;
   return (
     <header class="heading">
       <div class="title">
-        <a class="quiet square" href={back(list)} aria-label={say(list === "configs" ? "configurations" : "services")}>
+        <a
+          class="quiet square"
+          href={listHref(list)}
+          aria-label={t(list === "configs" ? "configurations" : "services")}
+        >
           <Icon name="back" />
         </a>
         <div>
@@ -33,7 +37,7 @@ export function Heading({ list, title, about, tabs, tab, children }: HeadingProp
       <nav class="tabs">
         {tabs.map((it) => (
           <a key={it} href={href(here, { ...same, tab: it })} aria-current={it === tab ? "page" : undefined}>
-            {say(it)}
+            {t(it)}
           </a>
         ))}
       </nav>

@@ -1,4 +1,4 @@
-// The few signs of the console, drawn with one stroke.
+// SVG icons, each a single stroked path.
 
 import type { JSX } from "preact";
 

@@ -1,93 +1,44 @@
-// How an answer that is not there is shown; and notices of what was done.
+// Loading and error states of a query.
 
-import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 
-import { textOf } from "../api/client.ts";
-import { say } from "../i18n.ts";
-import type { Answer } from "../hooks/query.ts";
-import { Icon } from "./icon.tsx";
+import { errorMessage } from "../api/client.ts";
+import { t } from "../i18n.ts";
+import type { Query } from "../hooks/query.ts";
 
-/** What was asked for, once it is there. */
-export function Shown<T>({ of, children }: { of: Answer<T>; children: (data: T) => ComponentChildren }): JSX.Element {
-  if (of.data !== undefined) {
+/** Renders a query's data once it is loaded, or otherwise its error or a loading indicator. */
+export function LoadState<T>({
+  query,
+  children,
+}: {
+  query: Query<T>;
+  children: (data: T) => ComponentChildren;
+}): JSX.Element {
+  if (query.data !== undefined) {
     return (
       <>
-        {of.error !== undefined && (
+        {query.error !== undefined && (
           <p class="warning" role="alert">
-            {textOf(of.error)}
+            {errorMessage(query.error)}
           </p>
         )}
-        {children(of.data)}
+        {children(query.data)}
       </>
     );
   }
-  if (of.error !== undefined) {
+  if (query.error !== undefined) {
     return (
       <div class="told" role="alert">
-        <p>{textOf(of.error)}</p>
-        <button type="button" class="button" onClick={of.again}>
-          {say("retry")}
+        <p>{errorMessage(query.error)}</p>
+        <button type="button" class="button" onClick={query.refetch}>
+          {t("retry")}
         </button>
       </div>
     );
   }
   return (
     <div class="told waits" role="status">
-      {say("loading")}
-    </div>
-  );
-}
-
-interface Notice {
-  text: string;
-  isBad: boolean;
-  action?: { text: string; act: () => void } | undefined;
-}
-
-const notice = signal<Notice | undefined>(undefined);
-let timer = 0;
-
-/** Says below the page what was done, for a while. Gives whether that is still what is said. */
-export function tell(text: string, action?: Notice["action"]): () => boolean {
-  const told: Notice = { text, isBad: false, action };
-  notice.value = told;
-  clearTimeout(timer);
-  timer = window.setTimeout(() => (notice.value = undefined), 12_000);
-  return () => notice.peek() === told;
-}
-
-/** Says why something was not done, until it is closed. */
-export function complain(error: unknown): void {
-  clearTimeout(timer);
-  notice.value = { text: textOf(error), isBad: true };
-}
-
-export function Notices(): JSX.Element {
-  const shown = notice.value;
-  const close = () => (notice.value = undefined);
-  return (
-    <div class="notices" role="status" aria-live="polite">
-      {shown !== undefined && (
-        <div class={shown.isBad ? "notice bad" : "notice"}>
-          <span>{shown.text}</span>
-          {shown.action !== undefined && (
-            <button
-              type="button"
-              class="quiet"
-              onClick={() => {
-                close();
-                shown.action?.act();
-              }}
-            >
-              {shown.action.text}
-            </button>
-          )}
-          <button type="button" class="quiet square" aria-label={say("close")} onClick={close}>
-            <Icon name="close" />
-          </button>
-        </div>
-      )}
+      {t("loading")}
     </div>
   );
 }

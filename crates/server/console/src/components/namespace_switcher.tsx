@@ -1,68 +1,70 @@
-// The namespace that one is in, with a colour of its own, and the way to another.
+// The namespace selector in the header, with a color for each namespace.
 
 import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { type Namespace, namespaces } from "../api/server.ts";
+import { type Namespace, listNamespaces } from "../api/server.ts";
 import { draftKey, drafts, newDraftKey } from "../drafts.ts";
-import { asked, DEFAULT_GROUP, go, href, namespace, page } from "../router.ts";
-import { say } from "../i18n.ts";
-import { useNews } from "../hooks/query.ts";
-import { Asked } from "./dialog.tsx";
+import { queryParam, DEFAULT_GROUP, navigate, href, namespace, page } from "../router.ts";
+import { t } from "../i18n.ts";
+import { useServerEvents } from "../hooks/query.ts";
+import { FormDialog } from "./dialog.tsx";
 
-export const known = signal<Namespace[]>([]);
+export const cachedNamespaces = signal<Namespace[]>([]);
 
-/** Asks for them anew, when one has come or gone. */
+/** Refetches the namespace list. */
 export function refreshNamespaces(): void {
-  // Who may not read them sees the one that is open.
-  namespaces().then(
-    (all) => (known.value = all),
+  // A user who cannot list namespaces still sees the current one.
+  listNamespaces().then(
+    (all) => (cachedNamespaces.value = all),
     () => undefined,
   );
 }
 
-/** The same for the same id, everywhere and always. */
+/** Derives a stable hue from a namespace ID. */
 export function hue(id: string): number {
   let sum = 7;
-  for (const letter of id) sum = (sum * 31 + (letter.codePointAt(0) ?? 0)) % 3600;
+  for (const char of id) sum = (sum * 31 + (char.codePointAt(0) ?? 0)) % 3600;
   return sum / 10;
 }
 
 export const titleOf = ({ id, name }: Pick<Namespace, "id" | "name">): string => (name === id ? id : `${name} (${id})`);
 
-/** What the draft is for that is on the page. */
+/** Returns the name of the draft being edited on the current page, if any. */
 function openDraft(): string | undefined {
-  const [ns, group, id] = [namespace.value, asked("group"), asked("id")];
+  const [ns, group, id] = [namespace.value, queryParam("group"), queryParam("id")];
   if (page.value === "config" && draftKey(ns, group, id) in drafts.value) return id;
   if (page.value !== "new" || !(newDraftKey(ns, group || DEFAULT_GROUP, id) in drafts.value)) return undefined;
-  return id || say("newConfiguration");
+  return id || t("newConfiguration");
 }
 
-export function Switcher(): JSX.Element {
-  const [wanted, want] = useState<Pick<Namespace, "id" | "name"> | undefined>(undefined);
+export function NamespaceSwitcher(): JSX.Element {
+  const [target, setTarget] = useState<Pick<Namespace, "id" | "name"> | undefined>(undefined);
   useEffect(refreshNamespaces, []);
-  useNews(refreshNamespaces, ({ again }) => again.includes("namespaces"));
+  useServerEvents(refreshNamespaces, ({ again }) => again.includes("namespaces"));
   const id = namespace.value;
-  const all = known.value.some((it) => it.id === id) ? known.value : [{ id, name: id }, ...known.value];
+  const all = cachedNamespaces.value.some((it) => it.id === id)
+    ? cachedNamespaces.value
+    : [{ id, name: id }, ...cachedNamespaces.value];
   const change = (to: string) => {
-    const isOfServices = page.value === "services" || page.value === "service";
-    go(href(isOfServices ? "services" : "configs", { ns: to }));
+    const isServicePage = page.value === "services" || page.value === "service";
+    navigate(href(isServicePage ? "services" : "configs", { ns: to }));
   };
   const draft = openDraft();
-  // Who went elsewhere without an answer is not asked about the next draft.
-  useEffect(() => want(undefined), [draft, id]);
+  // Drop a pending confirmation after navigation, so that it does not appear for the next draft.
+  useEffect(() => setTarget(undefined), [draft, id]);
   const choose = (select: HTMLSelectElement) => {
     const to = all.find((it) => it.id === select.value);
     if (draft === undefined || to === undefined) return change(select.value);
-    // It stays where it is until that is answered.
+    // Keep the current namespace selected until the user confirms.
     select.value = id;
-    want(to);
+    setTarget(to);
   };
   const switcher = (
     <label class="switcher" style={{ "--hue": hue(id) }}>
       <span class="swatch" />
-      <span class="hidden">{say("namespace")}</span>
+      <span class="hidden">{t("namespace")}</span>
       <select value={id} onChange={(event) => choose(event.currentTarget)}>
         {all.map((it) => (
           <option key={it.id} value={it.id}>
@@ -75,15 +77,15 @@ export function Switcher(): JSX.Element {
   return (
     <>
       {switcher}
-      {wanted !== undefined && draft !== undefined && (
-        <Asked
-          title={say("leaveDraft", { name: draft })}
-          action={say("goTo", { name: titleOf(wanted) })}
-          onDone={() => Promise.resolve(change(wanted.id))}
-          onClose={() => want(undefined)}
+      {target !== undefined && draft !== undefined && (
+        <FormDialog
+          title={t("leaveDraft", { name: draft })}
+          action={t("goTo", { name: titleOf(target) })}
+          onDone={() => Promise.resolve(change(target.id))}
+          onClose={() => setTarget(undefined)}
         >
-          <p>{say("leaveTells")}</p>
-        </Asked>
+          <p>{t("leaveDetail")}</p>
+        </FormDialog>
       )}
     </>
   );

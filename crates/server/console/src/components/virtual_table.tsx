@@ -1,33 +1,33 @@
-// A long table of which only the rows in sight are drawn, and only their pages are fetched.
+// A virtualized table that renders only the visible rows and fetches only their pages.
 
 import type { ComponentChildren, JSX, TargetedKeyboardEvent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { textOf } from "../api/client.ts";
-import type { Found } from "../api/configs.ts";
+import { errorMessage } from "../api/client.ts";
+import type { Page } from "../api/configs.ts";
 import { isNarrow } from "../preferences.ts";
-import { say } from "../i18n.ts";
-import { Told } from "./field.tsx";
-import { Shown } from "./load_state.tsx";
+import { t } from "../i18n.ts";
+import { EmptyState } from "./field.tsx";
+import { LoadState } from "./load_state.tsx";
 
-const PAGE = 100;
+const PAGE_SIZE = 100;
 const HEIGHT = 34;
 const HEIGHT_NARROW = 56;
-/** Height of what stays above the rows. */
-const HEAD = 30;
-/** Drawn above and below what is in sight. */
-const SPARE = 12;
+/** Height of the sticky header, in pixels. */
+const HEADER_HEIGHT = 30;
+/** Extra rows rendered above and below the viewport. */
+const OVERSCAN_ROWS = 12;
 
 export interface Column {
   label: string;
-  /** What the list is sorted by when its head is clicked. */
+  /** Sort key selected by clicking the column header. */
   sort?: string;
-  /** It begins with the largest. */
+  /** Whether the column sorts in descending order by default. */
   isDescending?: boolean;
 }
 
-/** Rows that something can be done with together. */
-export interface Picking<T> {
+/** Row selection for bulk actions. */
+export interface RowSelection<T> {
   nameOf: (item: T) => string;
   has: (item: T) => boolean;
   toggle: (item: T) => void;
@@ -35,74 +35,76 @@ export interface Picking<T> {
   toggleAll: () => void;
 }
 
-interface RowsProps<T> {
-  /** What one row is of, as assistive programs hear it. */
+interface VirtualTableProps<T> {
+  /** Accessible name of the table. */
   label: string;
   columns: readonly Column[];
   sort?: string;
-  /** Sorted the other way round than it begins. */
+  /** Whether the column's default sort direction is reversed. */
   isReversed?: boolean;
   onSort?: (by: string) => void;
-  picking?: Picking<T> | undefined;
-  /** Another one is another list. */
-  of: string;
-  /** With a higher one the rows in sight are read again. */
-  round: number;
-  find: (page: number, size: number, signal: AbortSignal) => Promise<Found<T>>;
-  /** The cells of a row; the first has the link. */
+  picking?: RowSelection<T> | undefined;
+  /** Identifies the list. A new value resets the loaded pages and the scroll position. */
+  listKey: string;
+  /** Incrementing this refetches the visible rows. */
+  generation: number;
+  find: (page: number, size: number, signal: AbortSignal) => Promise<Page<T>>;
+  /** Renders a row's cells. The first cell contains the row's link. */
   row: (item: T) => JSX.Element[];
   onFound: (total: number) => void;
   empty: JSX.Element;
 }
 
 interface Loaded<T> {
-  of: string;
+  listKey: string;
   total: number | undefined;
-  pages: Map<number, { round: number; items: T[] }>;
+  pages: Map<number, { generation: number; items: T[] }>;
   error: unknown;
 }
 
 const ORDERS = ["ascending", "descending"] as const;
 
-/** How far each list was scrolled, for who comes back to it. */
-const left = new Map<string, { of: string; top: number }>();
+/** The scroll position of each table by label, restored when the user returns. */
+const scrollPositions = new Map<string, { listKey: string; top: number }>();
 
-export function Rows<T>(props: RowsProps<T>): JSX.Element {
-  const { label, columns, sort, isReversed = false, onSort, picking, of, find, row, onFound, empty } = props;
-  const place = useRef<HTMLDivElement>(null);
-  const [loaded, setLoaded] = useState<Loaded<T>>({ of, total: undefined, pages: new Map(), error: undefined });
-  const [sight, setSight] = useState({ first: 0, last: 40 });
+export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
+  const { label, columns, sort, isReversed = false, onSort, picking, listKey, find, row, onFound, empty } = props;
+  const scroller = useRef<HTMLDivElement>(null);
+  const [loaded, setLoaded] = useState<Loaded<T>>({ listKey, total: undefined, pages: new Map(), error: undefined });
+  const [viewport, setViewport] = useState({ first: 0, last: 40 });
   const [tries, setTries] = useState(0);
-  const round = props.round + tries;
+  const generation = props.generation + tries;
   const height = isNarrow.value ? HEIGHT_NARROW : HEIGHT;
-  const isNew = loaded.of !== of;
-  const first = isNew ? 0 : Math.floor(sight.first / PAGE);
-  // Also of an empty list there is a page, which may be filled.
-  const last = isNew ? 0 : Math.floor(Math.min(sight.last, Math.max(loaded.total ?? 0, 1) - 1) / PAGE);
+  const isNew = loaded.listKey !== listKey;
+  const first = isNew ? 0 : Math.floor(viewport.first / PAGE_SIZE);
+  // Fetch page 0 even for an empty list, which may have gained rows.
+  const last = isNew ? 0 : Math.floor(Math.min(viewport.last, Math.max(loaded.total ?? 0, 1) - 1) / PAGE_SIZE);
 
   useEffect(() => {
-    const control = new AbortController();
+    const controller = new AbortController();
     const missing: number[] = [];
     for (let page = first; page <= last; page++) {
-      if (isNew || loaded.pages.get(page)?.round !== round) missing.push(page);
+      if (isNew || loaded.pages.get(page)?.generation !== generation) missing.push(page);
     }
-    // Who scrolls or types fast asks once, for where it ends.
+    // Debounce, so that fast scrolling or typing fetches only the final position.
     const timer = setTimeout(
       () => {
         for (const page of missing) {
-          find(page, PAGE, control.signal).then(
+          find(page, PAGE_SIZE, controller.signal).then(
             ({ total, items }) => {
-              if (control.signal.aborted) return;
+              if (controller.signal.aborted) return;
               setLoaded((before) => {
-                const pages = new Map(before.of === of && before.total === total ? before.pages : []);
-                return { of, total, pages: pages.set(page, { round, items }), error: undefined };
+                const pages = new Map(before.listKey === listKey && before.total === total ? before.pages : []);
+                return { listKey, total, pages: pages.set(page, { generation, items }), error: undefined };
               });
               onFound(total);
             },
             (error: unknown) => {
-              if (control.signal.aborted) return;
+              if (controller.signal.aborted) return;
               setLoaded((before) =>
-                before.of === of ? { ...before, error } : { of, total: undefined, pages: new Map(), error },
+                before.listKey === listKey
+                  ? { ...before, error }
+                  : { listKey, total: undefined, pages: new Map(), error },
               );
             },
           );
@@ -112,49 +114,53 @@ export function Rows<T>(props: RowsProps<T>): JSX.Element {
     );
     return () => {
       clearTimeout(timer);
-      control.abort();
+      controller.abort();
     };
-    // With another total the pages are others, and only the newest is there.
-  }, [of, first, last, round, loaded.total]);
+    // A new total shifts the rows and discards all other loaded pages, so they must be fetched again.
+  }, [listKey, first, last, generation, loaded.total]);
 
   useEffect(() => {
-    if (place.current !== null) place.current.scrollTop = 0;
-  }, [of]);
+    if (scroller.current !== null) scroller.current.scrollTop = 0;
+  }, [listKey]);
 
   const isEmpty = !loaded.total;
   useEffect(() => {
-    const before = left.get(label);
-    if (place.current !== null && before?.of === of) place.current.scrollTop = before.top;
+    const before = scrollPositions.get(label);
+    if (scroller.current !== null && before?.listKey === listKey) scroller.current.scrollTop = before.top;
   }, [isEmpty]);
 
-  const look = () => {
-    const { scrollTop = 0, clientHeight = 0 } = place.current ?? {};
-    if (!isNew && !isEmpty) left.set(label, { of, top: scrollTop });
-    const begin = Math.max(0, Math.floor(scrollTop / height) - SPARE);
-    setSight({ first: begin, last: Math.ceil((scrollTop + clientHeight) / height) + SPARE });
+  const updateViewport = () => {
+    const { scrollTop = 0, clientHeight = 0 } = scroller.current ?? {};
+    if (!isNew && !isEmpty) scrollPositions.set(label, { listKey, top: scrollTop });
+    const begin = Math.max(0, Math.floor(scrollTop / height) - OVERSCAN_ROWS);
+    setViewport({ first: begin, last: Math.ceil((scrollTop + clientHeight) / height) + OVERSCAN_ROWS });
   };
   useEffect(() => {
-    look();
-    addEventListener("resize", look);
-    return () => removeEventListener("resize", look);
+    updateViewport();
+    addEventListener("resize", updateViewport);
+    return () => removeEventListener("resize", updateViewport);
   }, [height, loaded.total]);
 
   if (loaded.total === undefined) {
-    const again = () => setTries((it) => it + 1);
-    const answer = { data: undefined, error: loaded.error, isLoading: true, again };
-    return <Shown of={answer}>{() => null}</Shown>;
+    const refetch = () => setTries((it) => it + 1);
+    const query = { data: undefined, error: loaded.error, isLoading: true, refetch };
+    return <LoadState query={query}>{() => null}</LoadState>;
   }
   if (loaded.total === 0) return empty;
   const shown: JSX.Element[] = [];
-  for (let at = sight.first; at < Math.min(sight.last, loaded.total); at++) {
-    const item = loaded.pages.get(Math.floor(at / PAGE))?.items[at % PAGE];
+  for (let index = viewport.first; index < Math.min(viewport.last, loaded.total); index++) {
+    const item = loaded.pages.get(Math.floor(index / PAGE_SIZE))?.items[index % PAGE_SIZE];
     const cells = item === undefined ? columns.map((column) => <span key={column.label} />) : row(item);
     shown.push(
-      <div key={at} class="row" role="row" aria-rowindex={at + 2} style={{ top: `${at * height}px` }}>
+      <div key={index} class="row" role="row" aria-rowindex={index + 2} style={{ top: `${index * height}px` }}>
         {picking !== undefined && (
           <div class="pick" role="cell">
             {item !== undefined && (
-              <Pick name={picking.nameOf(item)} isPicked={picking.has(item)} onToggle={() => picking.toggle(item)} />
+              <RowCheckbox
+                name={picking.nameOf(item)}
+                isPicked={picking.has(item)}
+                onToggle={() => picking.toggle(item)}
+              />
             )}
           </div>
         )}
@@ -170,21 +176,27 @@ export function Rows<T>(props: RowsProps<T>): JSX.Element {
     <div class="rows" role="table" aria-label={label} aria-rowcount={loaded.total + 1} data-busy={isNew || undefined}>
       {loaded.error !== undefined && (
         <p class="warning" role="alert">
-          {textOf(loaded.error)}
+          {errorMessage(loaded.error)}
         </p>
       )}
-      <div class="scroll" role="presentation" ref={place} onScroll={look} onKeyDown={(event) => step(event, height)}>
+      <div
+        class="scroll"
+        role="presentation"
+        ref={scroller}
+        onScroll={updateViewport}
+        onKeyDown={(event) => moveFocus(event, height)}
+      >
         <div class="row head" role="row" aria-rowindex={1}>
           {picking !== undefined && (
             <div class="pick" role="columnheader">
-              <Pick name={say("pickAll")} isPicked={picking.hasAll} onToggle={picking.toggleAll} />
+              <RowCheckbox name={t("pickAll")} isPicked={picking.hasAll} onToggle={picking.toggleAll} />
             </div>
           )}
-          {columns.map(({ label: name, sort: by, isDescending = false }, at) => (
+          {columns.map(({ label: name, sort: by, isDescending = false }, index) => (
             <div
               key={name}
               role="columnheader"
-              class={`cell c${at}`}
+              class={`cell c${index}`}
               aria-sort={by !== undefined && by === sort ? ORDERS[Number(isDescending !== isReversed)] : undefined}
             >
               {by === undefined ? (
@@ -205,18 +217,18 @@ export function Rows<T>(props: RowsProps<T>): JSX.Element {
   );
 }
 
-interface PickProps {
+interface RowCheckboxProps {
   name: string;
   isPicked: boolean;
   onToggle: () => void;
 }
 
-export function Pick({ name, isPicked, onToggle }: PickProps): JSX.Element {
+export function RowCheckbox({ name, isPicked, onToggle }: RowCheckboxProps): JSX.Element {
   return <input type="checkbox" aria-label={name} checked={isPicked} onChange={onToggle} />;
 }
 
-/** The arrows go from row to row. */
-function step(event: TargetedKeyboardEvent<HTMLDivElement>, height: number): void {
+/** Moves the focus between rows with the up and down arrow keys. */
+function moveFocus(event: TargetedKeyboardEvent<HTMLDivElement>, height: number): void {
   const down = event.key === "ArrowDown" ? 1 : -1;
   if ((down < 0 && event.key !== "ArrowUp") || !(event.target instanceof HTMLElement)) return;
   const row = event.target.closest(".row");
@@ -226,9 +238,9 @@ function step(event: TargetedKeyboardEvent<HTMLDivElement>, height: number): voi
   event.preventDefault();
   link.focus({ preventScroll: true });
   const { top, bottom } = link.getBoundingClientRect();
-  const sight = event.currentTarget.getBoundingClientRect();
-  if (top < sight.top + HEAD) event.currentTarget.scrollTop -= height;
-  else if (bottom > sight.bottom) event.currentTarget.scrollTop += height;
+  const viewport = event.currentTarget.getBoundingClientRect();
+  if (top < viewport.top + HEADER_HEIGHT) event.currentTarget.scrollTop -= height;
+  else if (bottom > viewport.bottom) event.currentTarget.scrollTop += height;
 }
 
 interface NoRowsProps {
@@ -237,16 +249,16 @@ interface NoRowsProps {
   children?: ComponentChildren;
 }
 
-/** Nothing is there, or nothing that fits. */
+/** The empty state of a table. If `onClear` is set, reports that no row matches the filter. */
 export function NoRows({ text, onClear, children }: NoRowsProps): JSX.Element {
   return (
-    <Told text={onClear === undefined ? text : say("nothingFound")}>
+    <EmptyState text={onClear === undefined ? text : t("nothingFound")}>
       {onClear !== undefined && (
         <button type="button" class="button" onClick={onClear}>
-          {say("clearFilter")}
+          {t("clearFilter")}
         </button>
       )}
       {children}
-    </Told>
+    </EmptyState>
   );
 }

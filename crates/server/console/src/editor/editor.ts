@@ -1,11 +1,19 @@
-// Editing a content and comparing two, with CodeMirror. Loaded with the first content that is shown. It lives in
-// shadow roots, the one place where its styles are allowed by the page's policy.
+// The CodeMirror editor and diff view, loaded on first use. They render in shadow roots, the only place where the
+// Content Security Policy allows CodeMirror's styles.
 
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { bracketMatching, foldGutter, foldKeymap, indentOnInput } from "@codemirror/language";
 import { MergeView, unifiedMergeView } from "@codemirror/merge";
 import { highlightSelectionMatches, search, searchKeymap } from "@codemirror/search";
-import { Compartment, EditorState, type Extension, StateEffect, StateField, Text, Transaction } from "@codemirror/state";
+import {
+  Compartment,
+  EditorState,
+  type Extension,
+  StateEffect,
+  StateField,
+  Text,
+  Transaction,
+} from "@codemirror/state";
 import {
   Decoration,
   type DecorationSet,
@@ -18,53 +26,53 @@ import {
   lineNumbers,
 } from "@codemirror/view";
 
-import { lineEnds } from "../line_endings.ts";
+import { detectLineEndings } from "../line_endings.ts";
 import { languageOf } from "./languages.ts";
-import { chinese, colours } from "./theme.ts";
+import { chinesePhrases, editorTheme } from "./theme.ts";
 
-/** What is open. */
-export interface Open {
-  /** Shows another text, as one step that can be undone. */
+/** A handle to an open editor or diff view. */
+export interface EditorHandle {
+  /** Replaces the text in one undoable step. */
   show(text: string): void;
   setFormat(format: string): void;
-  /** Marks a line that is wrong, from 1, and no other. */
+  /** Highlights the 1-based line with a syntax error. `undefined` clears the highlight. */
   mark(line: number | undefined): void;
   close(): void;
 }
 
-export interface Shown {
+export interface ViewOptions {
   format: string;
-  /** What a screen reader calls it. */
+  /** Accessible name for screen readers. */
   label: string;
   isChinese: boolean;
 }
 
-export interface Edited extends Shown {
+export interface EditOptions extends ViewOptions {
   text: string;
-  /** The line to begin at, from 1. */
+  /** 1-based line of the initial cursor position. */
   line: number;
-  /** With each text that is typed; without it nothing can be. */
+  /** Called after each edit. If absent, the editor is read-only. */
   onChange?: ((text: string) => void) | undefined;
 }
 
-export interface Compared extends Shown {
+export interface DiffOptions extends ViewOptions {
   before: string;
   after: string;
   isNarrow: boolean;
-  /** With each text that the later one becomes; without it, it stays as it is. */
+  /** Called after each edit of the `after` side. If absent, the view is read-only. */
   onChange?: ((text: string) => void) | undefined;
 }
 
 /**
- * Lines end with LF in an editor, whatever is pasted, and in its content as they did. Those of a mixed text keep
- * their own ends: a CR is then a letter of its line.
+ * Preserves a content's line endings. The editor normalizes them to LF, including in pasted text, and `contentOf`
+ * restores the original style. With mixed endings, a CR is kept as an ordinary character of its line.
  */
-class Ends {
+class LineEndings {
   private readonly separator = new Compartment();
-  private kind: ReturnType<typeof lineEnds>;
+  private kind: ReturnType<typeof detectLineEndings>;
 
   constructor(text: string) {
-    this.kind = lineEnds(text);
+    this.kind = detectLineEndings(text);
   }
 
   private asLetters(): Extension {
@@ -75,9 +83,9 @@ class Ends {
     return this.separator.of(this.asLetters());
   }
 
-  /** Another text is to be shown. */
+  /** Switches to the line ending style of a new text. */
   change(view: EditorView, text: string): void {
-    this.kind = lineEnds(text);
+    this.kind = detectLineEndings(text);
     view.dispatch({ effects: this.separator.reconfigure(this.asLetters()) });
   }
 
@@ -86,25 +94,33 @@ class Ends {
   }
 }
 
-const wrong = StateEffect.define<number | undefined>();
+const setErrorLine = StateEffect.define<number | undefined>();
 
-/** The line that is wrong; it moves with what is typed. */
-const marked = StateField.define<DecorationSet>({
+/** The error line highlight, which follows its line through edits. */
+const errorLineField = StateField.define<DecorationSet>({
   create: () => Decoration.none,
   update(marks, { changes, effects, state: { doc } }) {
     let now = marks.map(changes);
     for (const effect of effects) {
-      if (!effect.is(wrong)) continue;
+      if (!effect.is(setErrorLine)) continue;
       const line = effect.value;
-      now = line === undefined ? Decoration.none : Decoration.set(WRONG.range(doc.line(Math.min(line, doc.lines)).from));
+      now =
+        line === undefined
+          ? Decoration.none
+          : Decoration.set(ERROR_LINE.range(doc.line(Math.min(line, doc.lines)).from));
     }
     return now;
   },
   provide: (field) => EditorView.decorations.from(field),
 });
-const WRONG = Decoration.line({ class: "cm-wrong" });
+const ERROR_LINE = Decoration.line({ class: "cm-wrong" });
 
-function setup(ends: Ends, shown: Shown, format: Compartment, onChange?: (text: string) => void): Extension[] {
+function setup(
+  ends: LineEndings,
+  options: ViewOptions,
+  format: Compartment,
+  onChange?: (text: string) => void,
+): Extension[] {
   const parts = [
     ends.setup(),
     EditorState.tabSize.of(4),
@@ -112,15 +128,15 @@ function setup(ends: Ends, shown: Shown, format: Compartment, onChange?: (text: 
     highlightSpecialChars(),
     drawSelection(),
     bracketMatching(),
-    format.of(languageOf(shown.format)),
-    colours,
+    format.of(languageOf(options.format)),
+    editorTheme,
     EditorView.lineWrapping,
-    EditorView.contentAttributes.of({ "aria-label": shown.label }),
+    EditorView.contentAttributes.of({ "aria-label": options.label }),
     search({ top: true }),
     highlightSelectionMatches(),
-    marked,
+    errorLineField,
     keymap.of([...searchKeymap, ...foldKeymap]),
-    shown.isChinese ? chinese : [],
+    options.isChinese ? chinesePhrases : [],
   ];
   if (onChange === undefined) {
     return [...parts, EditorState.readOnly.of(true)];
@@ -134,21 +150,27 @@ function setup(ends: Ends, shown: Shown, format: Compartment, onChange?: (text: 
     highlightActiveLineGutter(),
     keymap.of([...defaultKeymap, ...historyKeymap]),
     EditorView.updateListener.of((update) => {
-      // What the page itself shows it knows already.
+      // Do not report changes made by `show`.
       const isTyped = !update.transactions.some((it) => it.annotation(Transaction.remote));
       if (update.docChanged && isTyped) onChange(ends.contentOf(update.state));
     }),
   ];
 }
 
-/** A shadow root of its own in an element. */
-function rootIn(host: HTMLElement): [HTMLElement, ShadowRoot] {
-  const place = document.createElement("div");
-  host.append(place);
-  return [place, place.attachShadow({ mode: "open" })];
+/** Appends a container with its own shadow root to `host`. */
+function createShadowRoot(host: HTMLElement): [HTMLElement, ShadowRoot] {
+  const container = document.createElement("div");
+  host.append(container);
+  return [container, container.attachShadow({ mode: "open" })];
 }
 
-function opened(place: HTMLElement, view: EditorView, ends: Ends, format: Compartment, close: () => void): Open {
+function createHandle(
+  container: HTMLElement,
+  view: EditorView,
+  ends: LineEndings,
+  format: Compartment,
+  close: () => void,
+): EditorHandle {
   return {
     show(text) {
       if (ends.contentOf(view.state) === text) return;
@@ -160,33 +182,33 @@ function opened(place: HTMLElement, view: EditorView, ends: Ends, format: Compar
       view.dispatch({ effects: format.reconfigure(languageOf(name)) });
     },
     mark(line) {
-      view.dispatch({ effects: wrong.of(line) });
+      view.dispatch({ effects: setErrorLine.of(line) });
     },
     close() {
       close();
-      place.remove();
+      container.remove();
     },
   };
 }
 
-export function edit(host: HTMLElement, shown: Edited): Open {
-  const [place, root] = rootIn(host);
+export function edit(host: HTMLElement, options: EditOptions): EditorHandle {
+  const [container, root] = createShadowRoot(host);
   const format = new Compartment();
-  const ends = new Ends(shown.text);
-  const setups = setup(ends, shown, format, shown.onChange);
-  // Where two are compared the key goes on to the buttons.
-  const extensions = shown.onChange === undefined ? setups : [...setups, keymap.of([indentWithTab])];
-  const state = EditorState.create({ doc: shown.text, extensions });
+  const ends = new LineEndings(options.text);
+  const setups = setup(ends, options, format, options.onChange);
+  // Tab indents only in the editor. In the diff view, it moves the focus to the dialog's buttons.
+  const extensions = options.onChange === undefined ? setups : [...setups, keymap.of([indentWithTab])];
+  const state = EditorState.create({ doc: options.text, extensions });
   const view = new EditorView({ state, parent: root, root });
-  if (shown.line > 1) {
-    const { from } = state.doc.line(Math.min(shown.line, state.doc.lines));
+  if (options.line > 1) {
+    const { from } = state.doc.line(Math.min(options.line, state.doc.lines));
     view.dispatch({ selection: { anchor: from }, effects: EditorView.scrollIntoView(from, { y: "center" }) });
   }
-  return opened(place, view, ends, format, () => view.destroy());
+  return createHandle(container, view, ends, format, () => view.destroy());
 }
 
-/** One button for each change: what is to stay needs none. */
-const takingBack = (isChinese: boolean) => (what: "accept" | "reject", act: (event: MouseEvent) => void) => {
+/** Renders the merge controls: a revert button per change, and no accept button. */
+const revertButton = (isChinese: boolean) => (what: "accept" | "reject", act: (event: MouseEvent) => void) => {
   if (what === "accept") return document.createElement("span");
   const button = document.createElement("button");
   button.type = "button";
@@ -195,35 +217,35 @@ const takingBack = (isChinese: boolean) => (what: "accept" | "reject", act: (eve
   return button;
 };
 
-const CLOSE_LOOK = { scanLimit: 2000, timeout: 300 };
+const DIFF_CONFIG = { scanLimit: 2000, timeout: 300 };
 const COLLAPSED = { margin: 3, minSize: 6 };
 
-/** Two texts: side by side, or as one where there is no room. */
-export function compare(host: HTMLElement, shown: Compared): Open {
-  const [place, root] = rootIn(host);
+/** Opens a diff view: side by side, or unified on a narrow screen. */
+export function compare(host: HTMLElement, options: DiffOptions): EditorHandle {
+  const [container, root] = createShadowRoot(host);
   const format = new Compartment();
-  const { before, after, onChange } = shown;
-  const ends = new Ends(after);
-  const extensions = setup(ends, shown, format, onChange);
-  if (shown.isNarrow) {
+  const { before, after, onChange } = options;
+  const ends = new LineEndings(after);
+  const extensions = setup(ends, options, format, onChange);
+  if (options.isNarrow) {
     const unified = unifiedMergeView({
-      original: Text.of(before.split(lineEnds(before) === "mixed" ? "\n" : /\r?\n/)),
-      mergeControls: onChange === undefined ? false : takingBack(shown.isChinese),
+      original: Text.of(before.split(detectLineEndings(before) === "mixed" ? "\n" : /\r?\n/)),
+      mergeControls: onChange === undefined ? false : revertButton(options.isChinese),
       collapseUnchanged: COLLAPSED,
-      diffConfig: CLOSE_LOOK,
+      diffConfig: DIFF_CONFIG,
     });
     const state = EditorState.create({ doc: after, extensions: [...extensions, unified] });
     const view = new EditorView({ state, parent: root, root });
-    return opened(place, view, ends, format, () => view.destroy());
+    return createHandle(container, view, ends, format, () => view.destroy());
   }
   const merge = new MergeView({
-    a: { doc: before, extensions: setup(new Ends(before), shown, new Compartment()) },
+    a: { doc: before, extensions: setup(new LineEndings(before), options, new Compartment()) },
     b: { doc: after, extensions },
     parent: root,
     root,
     ...(onChange === undefined ? {} : { revertControls: "a-to-b" as const }),
     collapseUnchanged: COLLAPSED,
-    diffConfig: CLOSE_LOOK,
+    diffConfig: DIFF_CONFIG,
   });
-  return opened(place, merge.b, ends, format, () => merge.destroy());
+  return createHandle(container, merge.b, ends, format, () => merge.destroy());
 }

@@ -1,4 +1,4 @@
-// The formats that contents are coloured by.
+// Syntax highlighting for each config format.
 
 import { json } from "@codemirror/lang-json";
 import { yaml } from "@codemirror/lang-yaml";
@@ -17,5 +17,5 @@ const LANGUAGES: Record<string, () => Extension> = {
   html: () => StreamLanguage.define(html),
 };
 
-/** Of a format that nobody knows it is text. */
+/** Returns the language extension for a format. Unknown formats are shown as plain text. */
 export const languageOf = (format: string): Extension => LANGUAGES[format]?.() ?? [];

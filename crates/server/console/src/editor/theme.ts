@@ -1,4 +1,4 @@
-// How the editor looks, in the page's own colours, and its words in Chinese.
+// The editor's theme, based on the console's CSS variables, and its Chinese translations.
 
 import { HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { EditorState, type Extension } from "@codemirror/state";
@@ -6,7 +6,10 @@ import { EditorView } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 
 const highlight = HighlightStyle.define([
-  { tag: [tags.propertyName, tags.definition(tags.propertyName), tags.tagName, tags.keyword], color: "var(--code-name)" },
+  {
+    tag: [tags.propertyName, tags.definition(tags.propertyName), tags.tagName, tags.keyword],
+    color: "var(--code-name)",
+  },
   { tag: [tags.string, tags.special(tags.string), tags.attributeValue, tags.quote], color: "var(--code-text)" },
   { tag: [tags.number, tags.bool, tags.null, tags.atom, tags.attributeName], color: "var(--code-number)" },
   { tag: [tags.comment, tags.meta], color: "var(--code-note)", fontStyle: "italic" },
@@ -49,7 +52,9 @@ const theme = EditorView.theme({
   ".cm-changedLine, &.cm-merge-b .cm-changedLine": { backgroundColor: "var(--added)" },
   "&.cm-merge-a .cm-changedLine, .cm-deletedChunk": { backgroundColor: "var(--taken)" },
   "&.cm-merge-b .cm-changedText, .cm-changedText": { background: "var(--added-strong)" },
-  "&.cm-merge-a .cm-changedText, .cm-deletedChunk .cm-deletedText, .cm-deletedText": { background: "var(--taken-strong)" },
+  "&.cm-merge-a .cm-changedText, .cm-deletedChunk .cm-deletedText, .cm-deletedText": {
+    background: "var(--taken-strong)",
+  },
   ".cm-changedLineGutter, &.cm-merge-b .cm-changedLineGutter": { background: "var(--good)" },
   "&.cm-merge-a .cm-changedLineGutter, .cm-deletedLineGutter": { background: "var(--bad)" },
   ".cm-collapsedLines": {
@@ -70,9 +75,9 @@ const theme = EditorView.theme({
   },
 });
 
-export const colours: Extension = [syntaxHighlighting(highlight), theme];
+export const editorTheme: Extension = [syntaxHighlighting(highlight), theme];
 
-export const chinese: Extension = EditorState.phrases.of({
+export const chinesePhrases: Extension = EditorState.phrases.of({
   Find: "查找",
   Replace: "替换",
   next: "下一个",

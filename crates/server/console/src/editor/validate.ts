@@ -1,31 +1,31 @@
-// Whether a content that is written can be read as its format.
+// Server-side syntax check of the content being edited.
 
 import { useEffect, useState } from "preact/hooks";
 
-import { type Mistake, mistakeIn } from "../api/configs.ts";
+import { type SyntaxProblem, checkSyntax } from "../api/configs.ts";
 
-/** Who types is not told in the middle of a word. */
-const PAUSE_MS = 400;
-/** What is longer is sent only once, to be published. */
-const LONGEST = 256 * 1024;
-/** Anything is one of these. */
-const FREE = new Set(["text", "html"]);
+/** Avoids reporting errors while the user is typing. */
+const DEBOUNCE_MS = 400;
+/** Longer content is not sent to the server until it is published. */
+const MAX_CHECKED_LENGTH = 256 * 1024;
+/** Formats that accept any content. */
+const UNCHECKED_TYPES = new Set(["text", "html"]);
 
-export function useMistake({ type, content }: { type: string; content: string }): Mistake | undefined {
-  const [mistake, setMistake] = useState<Mistake | undefined>(undefined);
+export function useSyntaxCheck({ type, content }: { type: string; content: string }): SyntaxProblem | undefined {
+  const [problem, setProblem] = useState<SyntaxProblem | undefined>(undefined);
   useEffect(() => {
-    const control = new AbortController();
-    const look = () => {
-      // Nobody is kept from writing because it cannot be checked.
-      const isFree = FREE.has(type) || content.length > LONGEST;
-      const found = isFree ? Promise.resolve(undefined) : mistakeIn(type, content, control.signal);
-      found.then(setMistake, () => undefined);
+    const controller = new AbortController();
+    const check = () => {
+      // A failed check is ignored, so that it never blocks editing.
+      const isUnchecked = UNCHECKED_TYPES.has(type) || content.length > MAX_CHECKED_LENGTH;
+      const found = isUnchecked ? Promise.resolve(undefined) : checkSyntax(type, content, controller.signal);
+      found.then(setProblem, () => undefined);
     };
-    const timer = setTimeout(look, PAUSE_MS);
+    const timer = setTimeout(check, DEBOUNCE_MS);
     return () => {
       clearTimeout(timer);
-      control.abort();
+      controller.abort();
     };
   }, [type, content]);
-  return mistake;
+  return problem;
 }

@@ -1,77 +1,77 @@
-// What a page has asked the server, and how far that is.
+// Hooks that fetch data from the server and track loading and error state.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import type { Key } from "../api/configs.ts";
-import type { Batch } from "../api/history.ts";
-import { follow, type News } from "../api/events.ts";
-import { complain } from "../components/load_state.tsx";
+import type { ConfigKey } from "../api/configs.ts";
+import type { CursorPage } from "../api/history.ts";
+import { subscribe, type ServerEvents } from "../api/events.ts";
+import { showError } from "../components/toast.tsx";
 
-export interface Answer<T> {
-  /** The newest that came; it stays while the next is on its way, and when that fails. */
+export interface Query<T> {
+  /** The latest result. It is retained during a refetch and after a failed refetch. */
   data: T | undefined;
   error: unknown;
   isLoading: boolean;
-  again: () => void;
+  refetch: () => void;
 }
 
-/** Asks when the page opens and whenever one of `of` changes. An answer that is too late is dropped. */
-export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, of: readonly unknown[]): Answer<T> {
-  const [round, setRound] = useState(0);
-  const [answer, setAnswer] = useState<{ data?: T; error?: unknown; isLoading: boolean }>({ isLoading: true });
-  const about = useRef(of);
+/** Fetches on mount and whenever `deps` change. Responses to superseded requests are ignored. */
+export function useQuery<T>(fetcher: (signal: AbortSignal) => Promise<T>, deps: readonly unknown[]): Query<T> {
+  const [generation, setGeneration] = useState(0);
+  const [state, setState] = useState<{ data?: T; error?: unknown; isLoading: boolean }>({ isLoading: true });
+  const previousDeps = useRef(deps);
   useEffect(() => {
-    const control = new AbortController();
-    const isSame = about.current.every((value, at) => value === of[at]);
-    about.current = of;
-    setAnswer((before) => (isSame ? { ...before, isLoading: true } : { isLoading: true }));
-    ask(control.signal).then(
+    const controller = new AbortController();
+    const isSame = previousDeps.current.every((value, index) => value === deps[index]);
+    previousDeps.current = deps;
+    setState((before) => (isSame ? { ...before, isLoading: true } : { isLoading: true }));
+    fetcher(controller.signal).then(
       (data) => {
-        if (!control.signal.aborted) setAnswer({ data, isLoading: false });
+        if (!controller.signal.aborted) setState({ data, isLoading: false });
       },
       (error: unknown) => {
-        if (!control.signal.aborted) setAnswer((before) => ({ ...before, error, isLoading: false }));
+        if (!controller.signal.aborted) setState((before) => ({ ...before, error, isLoading: false }));
       },
     );
-    return () => control.abort();
-  }, [...of, round]);
-  const { data, error, isLoading } = answer;
-  return { data, error, isLoading, again: () => setRound((it) => it + 1) };
+    return () => controller.abort();
+  }, [...deps, generation]);
+  const { data, error, isLoading } = state;
+  return { data, error, isLoading, refetch: () => setGeneration((it) => it + 1) };
 }
 
-/** Asks again every so often while the page is looked at, unless it is not wanted. */
-export function useEvery<T>(ms: number, answer: Answer<T>, isWanted = true): void {
-  const latest = useRef(answer);
-  latest.current = answer;
+/** Refetches every `ms` milliseconds while the tab is visible and `isEnabled` is true. */
+export function usePolling<T>(ms: number, query: Query<T>, isEnabled = true): void {
+  const latest = useRef(query);
+  latest.current = query;
   useEffect(() => {
-    if (!isWanted) return undefined;
+    if (!isEnabled) return undefined;
     const timer = setInterval(() => {
-      if (!document.hidden && !latest.current.isLoading) latest.current.again();
+      if (!document.hidden && !latest.current.isLoading) latest.current.refetch();
     }, ms);
     return () => clearInterval(timer);
-  }, [ms, isWanted]);
+  }, [ms, isEnabled]);
 }
 
-/** Whether what happened to a configuration happened to this one. */
-export const isOf = (happened: News["configs"][number], { namespace, group, id }: Key): boolean =>
-  happened.dataId === id && happened.group === group && happened.namespace === namespace;
+/** Returns whether an event refers to this config. */
+export const isEventFor = (event: ServerEvents["configs"][number], { namespace, group, id }: ConfigKey): boolean =>
+  event.dataId === id && event.group === group && event.namespace === namespace;
 
-/** Others may be busy: a list is not asked for more often. */
-const NEWS_EVERY_MS = 600;
+/** Limits the refetch rate on a busy cluster. */
+const MIN_REFETCH_INTERVAL_MS = 600;
 
-/** Asks again as soon as something happens that concerns the page. */
-export function useNews(again: () => void, concerns: (news: News) => boolean): void {
-  const latest = useRef({ again, concerns });
-  latest.current = { again, concerns };
+/** Calls `refetch` after each server event that `isRelevant` accepts, at a limited rate. */
+export function useServerEvents(refetch: () => void, isRelevant: (events: ServerEvents) => boolean): void {
+  const latest = useRef({ again: refetch, concerns: isRelevant });
+  latest.current = { again: refetch, concerns: isRelevant };
   useEffect(() => {
     let [timer, last] = [0, 0];
     const act = () => {
       [timer, last] = [0, Date.now()];
       latest.current.again();
     };
-    const end = follow((news) => {
-      if (timer !== 0 || !latest.current.concerns(news)) return;
-      timer = window.setTimeout(act, Math.max(0, last + NEWS_EVERY_MS - Date.now()));
+    const end = subscribe((events) => {
+      if (timer !== 0 || !latest.current.concerns(events)) return;
+      timer = window.setTimeout(act, Math.max(0, last + MIN_REFETCH_INTERVAL_MS - Date.now()));
     });
     return () => {
       end();
@@ -80,86 +80,86 @@ export function useNews(again: () => void, concerns: (news: News) => boolean): v
   }, []);
 }
 
-/** A part may be empty although more follows: it is asked for until there is something to look at. */
-const LEAST = 20;
+/** A page can be empty before the end, so pages are fetched until this many items are loaded. */
+const MIN_ITEMS = 20;
 
-export interface Batches<T> extends Answer<T[]> {
-  /** Asks for what follows; absent at the end. */
+export interface PagedQuery<T> extends Query<T[]> {
+  /** Fetches the next page. `undefined` after the last page. */
   more: (() => void) | undefined;
 }
 
 /**
- * A list that is fetched in parts, each once. Asked again it puts in front what is new.
+ * Fetches a list page by page. A refetch reloads only the first page and prepends the new items.
  *
- * @param id by which an item is known again
+ * @param id returns an item's identity, used to merge a refetched page with the loaded items
  */
-export function useBatches<T>(
-  ask: (after: string | undefined, signal: AbortSignal) => Promise<Batch<T>>,
+export function usePagedQuery<T>(
+  fetcher: (after: string | undefined, signal: AbortSignal) => Promise<CursorPage<T>>,
   id: (item: T) => unknown,
-  of: readonly unknown[],
-): Batches<T> {
-  const [list, setList] = useState<{ of: readonly unknown[]; items?: T[]; next: string | null; error?: unknown }>({
-    of,
+  deps: readonly unknown[],
+): PagedQuery<T> {
+  const [list, setList] = useState<{ deps: readonly unknown[]; items?: T[]; next: string | null; error?: unknown }>({
+    deps,
     next: null,
   });
-  const [wanted, want] = useState<{ after?: string }>({});
+  const [request, setRequest] = useState<{ after?: string }>({});
   const [isLoading, setLoading] = useState(true);
-  const isSame = list.of.every((value, at) => value === of[at]);
+  const isSame = list.deps.every((value, index) => value === deps[index]);
   useEffect(() => {
-    const control = new AbortController();
-    const after = isSame ? wanted.after : undefined;
+    const controller = new AbortController();
+    const after = isSame ? request.after : undefined;
     setLoading(true);
-    ask(after, control.signal).then(
+    fetcher(after, controller.signal).then(
       ({ items, next }) => {
-        if (control.signal.aborted) return;
+        if (controller.signal.aborted) return;
         setLoading(false);
         setList((before) => {
-          const known = isSame ? (before.items ?? []) : [];
-          if (after !== undefined) return { of, items: [...known, ...items], next };
-          const last = known.findLastIndex((item) => items.some((it) => id(it) === id(item)));
-          // Where nothing is known again there may be more between them.
-          if (last < 0) return { of, items, next };
-          const older = known.slice(last + 1);
-          return { of, items: [...items, ...older], next: older.length === 0 ? next : before.next };
+          const loadedItems = isSame ? (before.items ?? []) : [];
+          if (after !== undefined) return { deps, items: [...loadedItems, ...items], next };
+          const last = loadedItems.findLastIndex((item) => items.some((it) => id(it) === id(item)));
+          // Without an overlap, items may be missing in between, so discard the loaded items.
+          if (last < 0) return { deps, items, next };
+          const older = loadedItems.slice(last + 1);
+          return { deps, items: [...items, ...older], next: older.length === 0 ? next : before.next };
         });
       },
       (error: unknown) => {
-        if (control.signal.aborted) return;
+        if (controller.signal.aborted) return;
         setLoading(false);
-        setList((before) => (isSame ? { ...before, error } : { of, next: null, error }));
+        setList((before) => (isSame ? { ...before, error } : { deps, next: null, error }));
       },
     );
-    return () => control.abort();
-  }, [...of, wanted]);
+    return () => controller.abort();
+  }, [...deps, request]);
   const { items, next, error } = isSame ? list : { items: undefined, next: null, error: undefined };
-  const more = next === null ? undefined : () => want({ after: next });
-  const goesOn = more !== undefined && error === undefined && (items?.length ?? 0) < LEAST;
+  const more = next === null ? undefined : () => setRequest({ after: next });
+  const needsMore = more !== undefined && error === undefined && (items?.length ?? 0) < MIN_ITEMS;
   useEffect(() => {
-    if (goesOn && !isLoading) more();
-  }, [goesOn, isLoading]);
-  const data = goesOn && items?.length === 0 ? undefined : items;
-  return { data, error, isLoading: isLoading || goesOn, more, again: () => want({}) };
+    if (needsMore && !isLoading) more();
+  }, [needsMore, isLoading]);
+  const data = needsMore && items?.length === 0 ? undefined : items;
+  return { data, error, isLoading: isLoading || needsMore, more, refetch: () => setRequest({}) };
 }
 
-export interface Turns {
+export interface SerialActions {
   isBusy: boolean;
-  /** Does what a click asks for, which also has to ask for the list again. */
+  /** Runs the action for a click. The action must refetch the list. */
   act: (event: MouseEvent, what: () => Promise<void>) => void;
 }
 
-/** One thing after the other: rows move, so that a click waits for the list after the last one. */
-export function useTurns<T>(list: Answer<T>): Turns {
+/** Ignores clicks until the previous action has finished and the list has reloaded, because rows can move. */
+export function useSerialActions<T>(list: Query<T>): SerialActions {
   const [isActing, setActing] = useState(false);
   const [outdated, setOutdated] = useState<T | undefined>(undefined);
   const latest = useRef(list);
   latest.current = list;
   const isBusy = isActing || (outdated !== undefined && outdated === list.data && list.error === undefined);
-  const act: Turns["act"] = (event, what) => {
-    // The second half of a double click would take the first back, or hit the next row.
+  const act: SerialActions["act"] = (event, what) => {
+    // The second click of a double click would undo the first or hit another row.
     if (isBusy || event.detail > 1) return;
     setActing(true);
     what()
-      .then(() => setOutdated(() => latest.current.data), complain)
+      .then(() => setOutdated(() => latest.current.data), showError)
       .finally(() => setActing(false));
   };
   return { isBusy, act };

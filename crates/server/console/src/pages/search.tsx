@@ -1,20 +1,20 @@
-// One text, looked for in the names and contents of all namespaces, or of one.
+// The search page for configs and services, in one namespace or all.
 
 import type { JSX } from "preact";
 
-import { LINES, type Match, search } from "../api/search.ts";
+import { MAX_LINES_PER_CONFIG, type Match, search } from "../api/search.ts";
 import { findServices, type ServiceRow } from "../api/services.ts";
-import { useAnswer, useBatches } from "../hooks/query.ts";
-import { Told } from "../components/field.tsx";
+import { useQuery, usePagedQuery } from "../hooks/query.ts";
+import { EmptyState } from "../components/field.tsx";
 import { Filters } from "../components/filters.tsx";
-import { Shown } from "../components/load_state.tsx";
+import { LoadState } from "../components/load_state.tsx";
 import { hue } from "../components/namespace_switcher.tsx";
-import { asked, href, namespace, refine } from "../router.ts";
-import { say } from "../i18n.ts";
+import { queryParam, href, namespace, updateQuery } from "../router.ts";
+import { t } from "../i18n.ts";
 
-const SERVICES = 20;
+const MAX_SERVICES = 20;
 
-/** Addresses, and how they begin. */
+/** Matches an IPv4 or IPv6 address, or a prefix of one. */
 const ADDRESS = /^\d{1,3}(\.\d{0,3}){1,3}(:\d*)?$|^[\da-f]*:[\da-f:]+$/i;
 
 const addressIn = (text: string): string | undefined => (ADDRESS.test(text) ? text : undefined);
@@ -23,10 +23,10 @@ async function services(text: string, ns: string | undefined, signal: AbortSigna
   if (text === "") return [];
   const address = addressIn(text);
   const by = address === undefined ? { name: text } : { address };
-  return (await findServices({ namespace: ns, ...by }, 0, SERVICES, signal)).items;
+  return (await findServices({ namespace: ns, ...by }, 0, MAX_SERVICES, signal)).items;
 }
 
-interface PlaceProps {
+interface ResultLinkProps {
   namespace: string;
   group: string;
   name: string;
@@ -34,21 +34,21 @@ interface PlaceProps {
   to: string;
 }
 
-function Place({ namespace: ns, group, name, isService = false, to }: PlaceProps): JSX.Element {
+function ResultLink({ namespace: ns, group, name, isService = false, to }: ResultLinkProps): JSX.Element {
   return (
     <a class="found" href={to} style={{ "--hue": hue(ns) }}>
       <span class="swatch" />
       <span class="mono">{name}</span>
       <span class="soft">
         {ns} · {group}
-        {isService && ` · ${say("service")}`}
+        {isService && ` · ${t("service")}`}
       </span>
     </a>
   );
 }
 
-function Line({ of }: { of: Match }): JSX.Element {
-  const { namespace: ns, group, dataId, line, column, before, match, after, isCut } = of;
+function Line({ result }: { result: Match }): JSX.Element {
+  const { namespace: ns, group, dataId, line, column, before, match, after, isCut } = result;
   return (
     <a class="line" href={href("config", { ns, group, id: dataId, line: String(line) })}>
       <span class="soft">{line}</span>
@@ -63,7 +63,7 @@ function Line({ of }: { of: Match }): JSX.Element {
   );
 }
 
-/** What was found of one configuration stands together. */
+/** Matches, grouped by config. */
 function Configs({ all }: { all: Match[] }): JSX.Element {
   const found = Map.groupBy(all, (it) => JSON.stringify([it.namespace, it.group, it.dataId]));
   return (
@@ -72,17 +72,17 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
         if (first === undefined) return null;
         const { namespace: ns, group, dataId } = first;
         const lines = [first, ...more].filter((it) => it.line !== null);
-        const next = lines[LINES];
+        const next = lines[MAX_LINES_PER_CONFIG];
         return (
           <li key={key}>
-            <Place namespace={ns} group={group} name={dataId} to={href("config", { ns, group, id: dataId })} />
-            {lines.slice(0, LINES).map((it) => (
-              <Line key={it.line} of={it} />
+            <ResultLink namespace={ns} group={group} name={dataId} to={href("config", { ns, group, id: dataId })} />
+            {lines.slice(0, MAX_LINES_PER_CONFIG).map((it) => (
+              <Line key={it.line} result={it} />
             ))}
             {next !== undefined && (
               <a class="line" href={href("config", { ns, group, id: dataId, line: String(next.line) })}>
                 <span class="soft" />
-                <span class="soft">{say("moreLines")}</span>
+                <span class="soft">{t("moreLines")}</span>
               </a>
             )}
           </li>
@@ -93,49 +93,49 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
 }
 
 export function SearchPage(): JSX.Element {
-  const text = asked("q");
-  const isHere = asked("here") !== "";
+  const text = queryParam("q");
+  const isHere = queryParam("here") !== "";
   const ns = isHere ? namespace.value : undefined;
-  const configs = useBatches(
+  const configs = usePagedQuery(
     (after, signal) => (text === "" ? Promise.resolve({ items: [], next: null }) : search(text, ns, after, signal)),
     (it) => JSON.stringify([it.namespace, it.group, it.dataId, it.line]),
     [text, ns],
   );
-  const named = useAnswer((signal) => services(text, ns, signal), [text, ns]);
+  const named = useQuery((signal) => services(text, ns, signal), [text, ns]);
   const { data = [], more } = configs;
   const isDone = !configs.isLoading && !named.isLoading;
   const isNothing = isDone && text !== "" && data.length === 0 && named.data?.length === 0;
   return (
     <section class="search">
-      <h1 class="hidden">{say("search")}</h1>
-      <Filters fields={[{ name: "q", label: say("searchAll") }]} hasFocus />
+      <h1 class="hidden">{t("search")}</h1>
+      <Filters fields={[{ name: "q", label: t("searchAll") }]} hasFocus />
       <label class="check">
-        <input type="checkbox" checked={isHere} onChange={() => refine({ here: isHere ? "" : "1" })} />
-        {say("onlyIn", { name: namespace.value })}
+        <input type="checkbox" checked={isHere} onChange={() => updateQuery({ here: isHere ? "" : "1" })} />
+        {t("onlyIn", { name: namespace.value })}
       </label>
       <ul aria-busy={!isDone}>
-        {named.data?.map(({ namespace: of, group, name }) => (
-          <li key={`${of} ${group} ${name}`}>
-            <Place
-              namespace={of}
+        {named.data?.map(({ namespace: serviceNamespace, group, name }) => (
+          <li key={`${serviceNamespace} ${group} ${name}`}>
+            <ResultLink
+              namespace={serviceNamespace}
               group={group}
               name={name}
               isService
-              to={href("service", { ns: of, group, name, address: addressIn(text) })}
+              to={href("service", { ns: serviceNamespace, group, name, address: addressIn(text) })}
             />
           </li>
         ))}
-        <Shown of={configs}>{(all) => <Configs all={all} />}</Shown>
+        <LoadState query={configs}>{(all) => <Configs all={all} />}</LoadState>
       </ul>
-      {isNothing && <Told text={say("nothingFound")} />}
+      {isNothing && <EmptyState text={t("nothingFound")} />}
       {!isDone && data.length > 0 && (
         <p class="soft" role="status">
-          {say("loading")}
+          {t("loading")}
         </p>
       )}
       {isDone && more !== undefined && (
         <button type="button" class="button" onClick={more}>
-          {say("more")}
+          {t("more")}
         </button>
       )}
     </section>

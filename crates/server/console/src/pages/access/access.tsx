@@ -1,53 +1,53 @@
-// Who can log in, and what roles let them do.
+// The access control page: users, roles and issuers.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Access, access, changeAccess, type Issuer, type Permission, type User } from "../../api/access.ts";
-import { useAnswer, useNews, useTurns } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
+import { type Access, getAccess, changeAccess, type Issuer, type Permission, type User } from "../../api/access.ts";
+import { useQuery, useServerEvents, useSerialActions } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { Shown } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { user as me } from "../../session.ts";
-import { say } from "../../i18n.ts";
+import { t } from "../../i18n.ts";
 import { Tags } from "../config/list.tsx";
 import { Grant, NewUser, Password, Roles } from "./dialogs.tsx";
 import { Issuers, NewIssuer } from "./issuers.tsx";
-import { Permitted, Rights } from "./permissions.tsx";
+import { PermissionLabel, UserPermissions } from "./permissions.tsx";
 
-type Opened =
-  | { what: "user" }
-  | { what: "password" | "roles" | "rights" | "remove"; of: User }
-  | { what: "grant"; role: string }
-  | { what: "issuer" }
-  | { what: "removeIssuer"; of: Issuer };
+type OpenDialog =
+  | { kind: "user" }
+  | { kind: "password" | "roles" | "permissions" | "remove"; target: User }
+  | { kind: "grant"; role: string }
+  | { kind: "issuer" }
+  | { kind: "removeIssuer"; target: Issuer };
 
-interface PartProps {
-  of: Access;
-  open: (what: Opened) => void;
-  change: (event: MouseEvent, wanted: Parameters<typeof changeAccess>[0]) => void;
+interface SectionProps {
+  access: Access;
+  open: (dialog: OpenDialog) => void;
+  change: (event: MouseEvent, desired: Parameters<typeof changeAccess>[0]) => void;
   isBusy: boolean;
 }
 
-function Users({ of, open, change, isBusy }: PartProps): JSX.Element {
+function Users({ access, open, change, isBusy }: SectionProps): JSX.Element {
   const row = (it: User) => (
     <tr key={it.name} class={it.isDisabled ? "off" : ""}>
       <td>
-        <button type="button" class="link" onClick={() => open({ what: "rights", of: it })}>
+        <button type="button" class="link" onClick={() => open({ kind: "permissions", target: it })}>
           {it.name}
         </button>
-        {it.isAdmin && <span class="mark">{say("administrator")}</span>}
-        {it.isDisabled && <span class="mark late">{say("disabled")}</span>}
+        {it.isAdmin && <span class="mark">{t("administrator")}</span>}
+        {it.isDisabled && <span class="mark late">{t("disabled")}</span>}
       </td>
       <td class="grows">
-        <Tags of={it.roles.join(",")} />
+        <Tags tags={it.roles.join(",")} />
       </td>
       <td class="acts">
-        <button type="button" class="quiet" onClick={() => open({ what: "roles", of: it })}>
-          {say("roles")}
+        <button type="button" class="quiet" onClick={() => open({ kind: "roles", target: it })}>
+          {t("roles")}
         </button>
-        <button type="button" class="quiet" onClick={() => open({ what: "password", of: it })}>
-          {say("password")}
+        <button type="button" class="quiet" onClick={() => open({ kind: "password", target: it })}>
+          {t("password")}
         </button>
         {it.name !== me.value && (
           <>
@@ -57,10 +57,10 @@ function Users({ of, open, change, isBusy }: PartProps): JSX.Element {
               aria-disabled={isBusy}
               onClick={(event) => change(event, { setDisabled: { name: it.name, isDisabled: !it.isDisabled } })}
             >
-              {say(it.isDisabled ? "enable" : "disable")}
+              {t(it.isDisabled ? "enable" : "disable")}
             </button>
-            <button type="button" class="quiet" onClick={() => open({ what: "remove", of: it })}>
-              {say("remove")}
+            <button type="button" class="quiet" onClick={() => open({ kind: "remove", target: it })}>
+              {t("remove")}
             </button>
           </>
         )}
@@ -71,24 +71,24 @@ function Users({ of, open, change, isBusy }: PartProps): JSX.Element {
     <table>
       <thead>
         <tr>
-          <th>{say("user")}</th>
-          <th>{say("roles")}</th>
-          <th>{say("actions")}</th>
+          <th>{t("user")}</th>
+          <th>{t("roles")}</th>
+          <th>{t("actions")}</th>
         </tr>
       </thead>
-      <tbody>{of.users.map(row)}</tbody>
+      <tbody>{access.users.map(row)}</tbody>
     </table>
   );
 }
 
-function Permissions({ of, open, change, isBusy }: PartProps): JSX.Element {
+function Permissions({ access, open, change, isBusy }: SectionProps): JSX.Element {
   const row = (role: string, { resource, action }: Permission) => (
     <li key={`${resource} ${action}`}>
-      <Permitted of={{ resource, action }} />
+      <PermissionLabel permission={{ resource, action }} />
       <button
         type="button"
         class="quiet square"
-        aria-label={`${say("revoke")} ${resource} ${action}`}
+        aria-label={`${t("revoke")} ${resource} ${action}`}
         aria-disabled={isBusy}
         onClick={(event) => change(event, { revoke: { role, resource, action } })}
       >
@@ -100,21 +100,21 @@ function Permissions({ of, open, change, isBusy }: PartProps): JSX.Element {
     <table>
       <thead>
         <tr>
-          <th>{say("role")}</th>
-          <th>{say("permissions")}</th>
-          <th>{say("actions")}</th>
+          <th>{t("role")}</th>
+          <th>{t("permissions")}</th>
+          <th>{t("actions")}</th>
         </tr>
       </thead>
       <tbody>
-        {of.roles.map(({ name, permissions }) => (
+        {access.roles.map(({ name, permissions }) => (
           <tr key={name}>
             <td>{name}</td>
             <td class="grows">
               <ul class="permissions">{permissions.map((it) => row(name, it))}</ul>
             </td>
             <td class="acts">
-              <button type="button" class="quiet" onClick={() => open({ what: "grant", role: name })}>
-                {say("grant")}
+              <button type="button" class="quiet" onClick={() => open({ kind: "grant", role: name })}>
+                {t("grant")}
               </button>
             </td>
           </tr>
@@ -125,70 +125,77 @@ function Permissions({ of, open, change, isBusy }: PartProps): JSX.Element {
 }
 
 export function AccessPage(): JSX.Element {
-  const answer = useAnswer(access, []);
-  useNews(answer.again, ({ again }) => again.includes("access"));
-  const [opened, open] = useState<Opened | undefined>(undefined);
-  const { isBusy, act } = useTurns(answer);
-  const change: PartProps["change"] = (event, wanted) => act(event, () => changeAccess(wanted).then(answer.again));
+  const query = useQuery(getAccess, []);
+  useServerEvents(query.refetch, ({ again }) => again.includes("access"));
+  const [dialog, open] = useState<OpenDialog | undefined>(undefined);
+  const { isBusy, act } = useSerialActions(query);
+  const change: SectionProps["change"] = (event, desired) =>
+    act(event, () => changeAccess(desired).then(query.refetch));
   const parts = { open, change, isBusy };
-  const ends = { onDone: answer.again, onClose: () => open(undefined) };
+  const callbacks = { onDone: query.refetch, onClose: () => open(undefined) };
   return (
     <section class="sheet">
-      <Shown of={answer}>
-        {(of) => (
+      <LoadState query={query}>
+        {(access) => (
           <>
-            {of.mode !== "enforce" && <p class="warning">{say("rightsDoNotCount")}</p>}
+            {access.mode !== "enforce" && <p class="warning">{t("authNotEnforced")}</p>}
             <header>
-              <h1>{say("users")}</h1>
-              <button type="button" class="button main" onClick={() => open({ what: "user" })}>
+              <h1>{t("users")}</h1>
+              <button type="button" class="button main" onClick={() => open({ kind: "user" })}>
                 <Icon name="plus" />
-                {say("newUser")}
+                {t("newUser")}
               </button>
             </header>
-            {of.users.length === 0 ? <p class="soft">{say("noUsers")}</p> : <Users of={of} {...parts} />}
+            {access.users.length === 0 ? <p class="soft">{t("noUsers")}</p> : <Users access={access} {...parts} />}
             <header>
-              <h1>{say("roles")}</h1>
-              <button type="button" class="button" onClick={() => open({ what: "grant", role: "" })}>
+              <h1>{t("roles")}</h1>
+              <button type="button" class="button" onClick={() => open({ kind: "grant", role: "" })}>
                 <Icon name="plus" />
-                {say("newRole")}
+                {t("newRole")}
               </button>
             </header>
-            {of.roles.length === 0 ? <p class="soft">{say("noRoles")}</p> : <Permissions of={of} {...parts} />}
-            <header>
-              <h1>{say("issuers")}</h1>
-              <button type="button" class="button" onClick={() => open({ what: "issuer" })}>
-                <Icon name="plus" />
-                {say("newIssuer")}
-              </button>
-            </header>
-            {of.issuers.length === 0 ? (
-              <p class="soft">{say("noIssuers")}</p>
+            {access.roles.length === 0 ? (
+              <p class="soft">{t("noRoles")}</p>
             ) : (
-              <Issuers of={of.issuers} onRemove={(issuer) => open({ what: "removeIssuer", of: issuer })} />
+              <Permissions access={access} {...parts} />
             )}
-            {opened?.what === "issuer" && <NewIssuer of={of} {...ends} />}
-            {opened?.what === "roles" && <Roles of={opened.of} all={of.roles} {...ends} />}
-            {opened?.what === "rights" && <Rights of={opened.of} roles={of.roles} onClose={ends.onClose} />}
+            <header>
+              <h1>{t("issuers")}</h1>
+              <button type="button" class="button" onClick={() => open({ kind: "issuer" })}>
+                <Icon name="plus" />
+                {t("newIssuer")}
+              </button>
+            </header>
+            {access.issuers.length === 0 ? (
+              <p class="soft">{t("noIssuers")}</p>
+            ) : (
+              <Issuers issuers={access.issuers} onRemove={(issuer) => open({ kind: "removeIssuer", target: issuer })} />
+            )}
+            {dialog?.kind === "issuer" && <NewIssuer access={access} {...callbacks} />}
+            {dialog?.kind === "roles" && <Roles user={dialog.target} all={access.roles} {...callbacks} />}
+            {dialog?.kind === "permissions" && (
+              <UserPermissions user={dialog.target} roles={access.roles} onClose={callbacks.onClose} />
+            )}
           </>
         )}
-      </Shown>
-      {opened?.what === "user" && <NewUser {...ends} />}
-      {opened?.what === "password" && <Password of={opened.of} {...ends} />}
-      {opened?.what === "grant" && <Grant role={opened.role} {...ends} />}
-      {(opened?.what === "remove" || opened?.what === "removeIssuer") && (
-        <Asked
-          title={say("removeQuestion", { name: opened.of.name })}
-          action={say("remove")}
+      </LoadState>
+      {dialog?.kind === "user" && <NewUser {...callbacks} />}
+      {dialog?.kind === "password" && <Password user={dialog.target} {...callbacks} />}
+      {dialog?.kind === "grant" && <Grant role={dialog.role} {...callbacks} />}
+      {(dialog?.kind === "remove" || dialog?.kind === "removeIssuer") && (
+        <FormDialog
+          title={t("removeQuestion", { name: dialog.target.name })}
+          action={t("remove")}
           isDangerous
           onDone={async () => {
-            const { name } = opened.of;
-            await changeAccess(opened.what === "remove" ? { removeUser: { name } } : { removeIssuer: { name } });
-            answer.again();
+            const { name } = dialog.target;
+            await changeAccess(dialog.kind === "remove" ? { removeUser: { name } } : { removeIssuer: { name } });
+            query.refetch();
           }}
-          onClose={ends.onClose}
+          onClose={callbacks.onClose}
         >
-          <p>{say(opened.what === "remove" ? "removeUserTells" : "removeIssuerTells")}</p>
-        </Asked>
+          <p>{t(dialog.kind === "remove" ? "removeUserDetail" : "removeIssuerDetail")}</p>
+        </FormDialog>
       )}
     </section>
   );

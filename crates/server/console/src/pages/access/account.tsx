@@ -1,28 +1,28 @@
-// Language, colours, and who is logged in.
+// The account menu, and the language and theme switches.
 
 import type { JSX, TargetedFocusEvent } from "preact";
 import { useState } from "preact/hooks";
 
 import { changePassword } from "../../api/server.ts";
 import { drafts } from "../../drafts.ts";
-import { Asked } from "../../components/dialog.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { tell } from "../../components/load_state.tsx";
-import { called, isOfIssuer } from "../../display_name.ts";
+import { showToast } from "../../components/toast.tsx";
+import { displayName, isExternalUser } from "../../display_name.ts";
 import { isDark, switchTheme } from "../../preferences.ts";
-import { leave, stage, user } from "../../session.ts";
-import { language, say, speak } from "../../i18n.ts";
-import { MyRights } from "./permissions.tsx";
+import { endSession, stage, user } from "../../session.ts";
+import { language, t, setLanguage } from "../../i18n.ts";
+import { MyPermissions } from "./permissions.tsx";
 
-export function Looks(): JSX.Element {
+export function DisplaySettings(): JSX.Element {
   const other = language.value === "zh" ? "en" : "zh";
   return (
     <>
-      <button type="button" class="quiet" lang={other} onClick={() => speak(other)}>
-        {say("language")}
+      <button type="button" class="quiet" lang={other} onClick={() => setLanguage(other)}>
+        {t("language")}
       </button>
-      <button type="button" class="quiet square" aria-label={say(isDark() ? "toLight" : "toDark")} onClick={switchTheme}>
+      <button type="button" class="quiet square" aria-label={t(isDark() ? "toLight" : "toDark")} onClick={switchTheme}>
         <Icon name={isDark() ? "sun" : "moon"} />
       </button>
     </>
@@ -31,71 +31,78 @@ export function Looks(): JSX.Element {
 
 function Password({ onClose }: { onClose: () => void }): JSX.Element {
   const [first, setFirst] = useState("");
-  const [again, setAgain] = useState("");
-  const differ = again !== "" && first !== again;
+  const [confirmation, setConfirmation] = useState("");
+  const differ = confirmation !== "" && first !== confirmation;
   const change = async () => {
     await changePassword(user.value, first);
-    tell(say("passwordChanged"));
+    showToast(t("passwordChanged"));
   };
-  const isReady = first !== "" && first === again;
+  const isReady = first !== "" && first === confirmation;
   return (
-    <Asked title={say("changePassword")} action={say("save")} isReady={isReady} onDone={change} onClose={onClose}>
-      <Field label={say("newPassword")} type="password" value={first} onInput={setFirst} completes="new-password" isFirst />
+    <FormDialog title={t("changePassword")} action={t("save")} isReady={isReady} onDone={change} onClose={onClose}>
       <Field
-        label={say("repeatPassword")}
+        label={t("newPassword")}
         type="password"
-        value={again}
-        onInput={setAgain}
-        completes="new-password"
-        error={differ ? say("passwordsDiffer") : undefined}
+        value={first}
+        onInput={setFirst}
+        autocomplete="new-password"
+        isFirst
       />
-    </Asked>
+      <Field
+        label={t("repeatPassword")}
+        type="password"
+        value={confirmation}
+        onInput={setConfirmation}
+        autocomplete="new-password"
+        error={differ ? t("passwordsDiffer") : undefined}
+      />
+    </FormDialog>
   );
 }
 
 export function Account(): JSX.Element {
   const [isChanging, setChanging] = useState(false);
   const [isLeaving, setLeaving] = useState(false);
-  const [isAsking, setAsking] = useState(false);
+  const [isShowingPermissions, setShowingPermissions] = useState(false);
   const count = Object.keys(drafts.value).length;
   return (
     <div class="account">
-      <Looks />
+      <DisplaySettings />
       {stage.value !== "open" && (
         <details class="menu" onFocusOut={closeWhenLeft}>
           <summary aria-label={user.value}>
             <Icon name="person" />
             <span class="who" title={user.value}>
-              {called(user.value)}
+              {displayName(user.value)}
             </span>
           </summary>
           <div>
-            <button type="button" class="quiet" onClick={() => setAsking(true)}>
-              {say("myRights")}
+            <button type="button" class="quiet" onClick={() => setShowingPermissions(true)}>
+              {t("myPermissions")}
             </button>
-            {!isOfIssuer(user.value) && (
+            {!isExternalUser(user.value) && (
               <button type="button" class="quiet" onClick={() => setChanging(true)}>
-                {say("changePassword")}
+                {t("changePassword")}
               </button>
             )}
-            <button type="button" class="quiet" onClick={() => (count === 0 ? leave() : setLeaving(true))}>
-              {say("logOut")}
+            <button type="button" class="quiet" onClick={() => (count === 0 ? endSession() : setLeaving(true))}>
+              {t("logOut")}
             </button>
           </div>
         </details>
       )}
       {isLeaving && (
-        <Asked
-          title={say("logOut")}
-          action={say("logOut")}
+        <FormDialog
+          title={t("logOut")}
+          action={t("logOut")}
           isDangerous
-          onDone={() => Promise.resolve(leave())}
+          onDone={() => Promise.resolve(endSession())}
           onClose={() => setLeaving(false)}
         >
-          <p>{say("leavesDrafts", { n: count })}</p>
-        </Asked>
+          <p>{t("leavesDrafts", { n: count })}</p>
+        </FormDialog>
       )}
-      {isAsking && <MyRights name={user.value} onClose={() => setAsking(false)} />}
+      {isShowingPermissions && <MyPermissions name={user.value} onClose={() => setShowingPermissions(false)} />}
       {isChanging && <Password onClose={() => setChanging(false)} />}
     </div>
   );

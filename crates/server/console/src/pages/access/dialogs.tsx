@@ -1,22 +1,22 @@
-// The dialogs by which users are made and given roles, and roles are given permissions.
+// Dialogs that create users, set passwords, assign roles and grant permissions.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { changeAccess, type Role, type User } from "../../api/access.ts";
 import { logIn } from "../../api/server.ts";
-import { Asked } from "../../components/dialog.tsx";
-import { Choice, Field } from "../../components/field.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { SelectField, Field } from "../../components/field.tsx";
 import { user as me } from "../../session.ts";
-import { say } from "../../i18n.ts";
-import { actionNamed } from "./permissions.tsx";
+import { t } from "../../i18n.ts";
+import { actionLabel } from "./permissions.tsx";
 
-interface Ends {
+interface DialogCallbacks {
   onDone: () => void;
   onClose: () => void;
 }
 
-export function NewUser({ onDone, onClose }: Ends): JSX.Element {
+export function NewUser({ onDone, onClose }: DialogCallbacks): JSX.Element {
   const [name, setName] = useState("");
   const [password, setPassword] = useState("");
   const [isAdmin, setAdmin] = useState(false);
@@ -26,76 +26,76 @@ export function NewUser({ onDone, onClose }: Ends): JSX.Element {
   };
   const isReady = name.trim() !== "" && password !== "";
   return (
-    <Asked title={say("newUser")} action={say("create")} isReady={isReady} onDone={create} onClose={onClose}>
-      <Field label={say("user")} value={name} onInput={setName} isRequired isFirst />
+    <FormDialog title={t("newUser")} action={t("create")} isReady={isReady} onDone={create} onClose={onClose}>
+      <Field label={t("user")} value={name} onInput={setName} isRequired isFirst />
       <Field
-        label={say("password")}
+        label={t("password")}
         type="password"
         value={password}
         onInput={setPassword}
-        completes="new-password"
+        autocomplete="new-password"
         isRequired
       />
       <label class="check">
         <input type="checkbox" checked={isAdmin} onChange={(event) => setAdmin(event.currentTarget.checked)} />
-        {say("mayAnything")}
+        {t("mayAnything")}
       </label>
-    </Asked>
+    </FormDialog>
   );
 }
 
-export function Password({ of, onDone, onClose }: Ends & { of: User }): JSX.Element {
+export function Password({ user, onDone, onClose }: DialogCallbacks & { user: User }): JSX.Element {
   const [password, setPassword] = useState("");
   const change = async () => {
-    await changeAccess({ setPassword: { name: of.name, password } });
-    // With the old password the tokens made with it end.
-    if (of.name === me.value) await logIn(of.name, password);
+    await changeAccess({ setPassword: { name: user.name, password } });
+    // Changing a password revokes that user's tokens, so log in again.
+    if (user.name === me.value) await logIn(user.name, password);
     onDone();
   };
   return (
-    <Asked title={of.name} action={say("save")} isReady={password !== ""} onDone={change} onClose={onClose}>
+    <FormDialog title={user.name} action={t("save")} isReady={password !== ""} onDone={change} onClose={onClose}>
       <Field
-        label={say("newPassword")}
+        label={t("newPassword")}
         type="password"
         value={password}
         onInput={setPassword}
-        completes="new-password"
+        autocomplete="new-password"
         isFirst
       />
-    </Asked>
+    </FormDialog>
   );
 }
 
-export function Roles({ of, all, onDone, onClose }: Ends & { of: User; all: Role[] }): JSX.Element {
-  const [chosen, setChosen] = useState(of.roles);
-  const names = [...new Set([...all.map((role) => role.name), ...of.roles])];
+export function Roles({ user, all, onDone, onClose }: DialogCallbacks & { user: User; all: Role[] }): JSX.Element {
+  const [chosen, setChosen] = useState(user.roles);
+  const names = [...new Set([...all.map((role) => role.name), ...user.roles])];
   const save = async () => {
     for (const role of names) {
-      const [had, has] = [of.roles.includes(role), chosen.includes(role)];
-      if (has && !had) await changeAccess({ bind: { role, name: of.name } });
-      if (had && !has) await changeAccess({ unbind: { role, name: of.name } });
+      const [had, has] = [user.roles.includes(role), chosen.includes(role)];
+      if (has && !had) await changeAccess({ bind: { role, name: user.name } });
+      if (had && !has) await changeAccess({ unbind: { role, name: user.name } });
     }
     onDone();
   };
   return (
-    <Asked title={`${say("roles")}: ${of.name}`} action={say("save")} onDone={save} onClose={onClose}>
-      <ChosenRoles all={names} chosen={chosen} onChange={setChosen} />
-    </Asked>
+    <FormDialog title={`${t("roles")}: ${user.name}`} action={t("save")} onDone={save} onClose={onClose}>
+      <RolePicker all={names} chosen={chosen} onChange={setChosen} />
+    </FormDialog>
   );
 }
 
-interface ChosenRolesProps {
+interface RolePickerProps {
   all: string[];
   chosen: string[];
   onChange: (chosen: string[]) => void;
 }
 
-export function ChosenRoles({ all, chosen, onChange }: ChosenRolesProps): JSX.Element {
+export function RolePicker({ all, chosen, onChange }: RolePickerProps): JSX.Element {
   const toggle = (role: string) =>
     onChange(chosen.includes(role) ? chosen.filter((it) => it !== role) : [...chosen, role]);
   return (
     <fieldset class="field">
-      <legend>{say("roles")}</legend>
+      <legend>{t("roles")}</legend>
       {all.map((role) => (
         <label key={role} class="check">
           <input type="checkbox" checked={chosen.includes(role)} onChange={() => toggle(role)} />
@@ -108,8 +108,8 @@ export function ChosenRoles({ all, chosen, onChange }: ChosenRolesProps): JSX.El
 
 const ACTIONS = ["r", "w", "rw", "a"] as const;
 
-export function Grant({ role: known, onDone, onClose }: Ends & { role: string }): JSX.Element {
-  const [role, setRole] = useState(known);
+export function Grant({ role: existingRole, onDone, onClose }: DialogCallbacks & { role: string }): JSX.Element {
+  const [role, setRole] = useState(existingRole);
   const [resource, setResource] = useState("");
   const [action, setAction] = useState<string>("r");
   const save = async () => {
@@ -118,23 +118,23 @@ export function Grant({ role: known, onDone, onClose }: Ends & { role: string })
   };
   const isReady = role.trim() !== "" && resource.trim() !== "";
   return (
-    <Asked
-      title={known === "" ? say("newRole") : `${say("grant")}: ${known}`}
-      action={say("save")}
+    <FormDialog
+      title={existingRole === "" ? t("newRole") : `${t("grant")}: ${existingRole}`}
+      action={t("save")}
       isReady={isReady}
       onDone={save}
       onClose={onClose}
     >
-      {known === "" && <Field label={say("role")} value={role} onInput={setRole} isRequired isFirst />}
+      {existingRole === "" && <Field label={t("role")} value={role} onInput={setRole} isRequired isFirst />}
       <Field
-        label={say("resource")}
+        label={t("resource")}
         value={resource}
         onInput={setResource}
-        hint={say("resourceHint")}
+        hint={t("resourceHint")}
         isRequired
-        isFirst={known !== ""}
+        isFirst={existingRole !== ""}
       />
-      <Choice label={say("mayDo")} value={action} values={ACTIONS} named={actionNamed} onChange={setAction} />
-    </Asked>
+      <SelectField label={t("mayDo")} value={action} values={ACTIONS} named={actionLabel} onChange={setAction} />
+    </FormDialog>
   );
 }

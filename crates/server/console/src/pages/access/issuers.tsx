@@ -1,28 +1,28 @@
-// Who else vouches for people and programs: issuers of tokens, and the directory.
+// The table of OIDC and LDAP role mappings, and the dialog that adds an issuer.
 
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
 import { type Access, changeAccess, type Issuer } from "../../api/access.ts";
-import { Asked } from "../../components/dialog.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
-import { pairsIn } from "../../key_values.ts";
-import { returnAddresses } from "../../oidc_callback.ts";
-import { say } from "../../i18n.ts";
+import { parseKeyValues } from "../../key_values.ts";
+import { redirectUris } from "../../oidc_callback.ts";
+import { t } from "../../i18n.ts";
 import { Tags } from "../config/list.tsx";
-import { ChosenRoles } from "./dialogs.tsx";
+import { RolePicker } from "./dialogs.tsx";
 
 interface IssuersProps {
-  of: Issuer[];
+  issuers: Issuer[];
   onRemove: (issuer: Issuer) => void;
 }
 
-export function Issuers({ of, onRemove }: IssuersProps): JSX.Element {
+export function Issuers({ issuers, onRemove }: IssuersProps): JSX.Element {
   const row = (it: Issuer) => (
     <tr key={it.name}>
       <td>
         {it.name}
-        {it.isForLogin === true && <span class="mark">{say("login")}</span>}
+        {it.isForLogin === true && <span class="mark">{t("login")}</span>}
       </td>
       <td class="grows">
         <span class="mono wraps">{it.url}</span>
@@ -37,11 +37,11 @@ export function Issuers({ of, onRemove }: IssuersProps): JSX.Element {
         </ul>
       </td>
       <td>
-        <Tags of={it.roles.join(",")} />
+        <Tags tags={it.roles.join(",")} />
       </td>
       <td class="acts">
         <button type="button" class="quiet" onClick={() => onRemove(it)}>
-          {say("remove")}
+          {t("remove")}
         </button>
       </td>
     </tr>
@@ -50,32 +50,40 @@ export function Issuers({ of, onRemove }: IssuersProps): JSX.Element {
     <table>
       <thead>
         <tr>
-          <th>{say("issuer")}</th>
-          <th>{say("vouchesFor")}</th>
-          <th>{say("roles")}</th>
-          <th>{say("actions")}</th>
+          <th>{t("issuer")}</th>
+          <th>{t("appliesTo")}</th>
+          <th>{t("roles")}</th>
+          <th>{t("actions")}</th>
         </tr>
       </thead>
-      <tbody>{of.map(row)}</tbody>
+      <tbody>{issuers.map(row)}</tbody>
     </table>
   );
 }
 
-/** What the issuer has to be told. */
-function ReturnAddresses({ of }: { of: string }): JSX.Element {
+/** The redirect URIs that must be registered at the provider. */
+function RedirectUris({ issuerName }: { issuerName: string }): JSX.Element {
   const heading = useId();
   return (
     <div class="field" role="group" aria-labelledby={heading}>
-      <span id={heading}>{say("returnAddresses")}</span>
-      {returnAddresses(of).map((it) => (
+      <span id={heading}>{t("returnAddresses")}</span>
+      {redirectUris(issuerName).map((it) => (
         <code key={it}>{it}</code>
       ))}
-      <small>{say("returnAddressesHint")}</small>
+      <small>{t("returnAddressesHint")}</small>
     </div>
   );
 }
 
-export function NewIssuer({ of, onDone, onClose }: { of: Access; onDone: () => void; onClose: () => void }): JSX.Element {
+export function NewIssuer({
+  access,
+  onDone,
+  onClose,
+}: {
+  access: Access;
+  onDone: () => void;
+  onClose: () => void;
+}): JSX.Element {
   const [name, setName] = useState("");
   const [url, setUrl] = useState("");
   const [audience, setAudience] = useState("");
@@ -84,36 +92,45 @@ export function NewIssuer({ of, onDone, onClose }: { of: Access; onDone: () => v
   const [isForLogin, setForLogin] = useState(true);
   const [scopes, setScopes] = useState("");
   const text = useId();
-  const said = pairsIn(claims);
-  const isRead = typeof said !== "number";
+  const parsedClaims = parseKeyValues(claims);
+  const areClaimsValid = typeof parsedClaims !== "number";
   const create = async () => {
-    const issuer = { name: name.trim(), url: url.trim(), audience: audience.trim(), claims: Object.entries(said), roles };
+    const issuer = {
+      name: name.trim(),
+      url: url.trim(),
+      audience: audience.trim(),
+      claims: Object.entries(parsedClaims),
+      roles,
+    };
     const forLogin = { isForLogin, scopes: scopes.split(/\s+/).filter((it) => it !== "") };
     await changeAccess({ addIssuer: isForLogin ? { ...issuer, ...forLogin } : issuer });
     onDone();
   };
-  const isReady = [name, url, audience].every((it) => it.trim() !== "") && isRead && claims.trim() !== "" && roles.length > 0;
+  const isReady =
+    [name, url, audience].every((it) => it.trim() !== "") && areClaimsValid && claims.trim() !== "" && roles.length > 0;
   return (
-    <Asked title={say("newIssuer")} action={say("create")} isReady={isReady} onDone={create} onClose={onClose}>
-      <Field label={say("name")} value={name} onInput={setName} isRequired isFirst />
-      <Field label="URL" value={url} onInput={setUrl} hint={say("issuerHint")} isRequired />
+    <FormDialog title={t("newIssuer")} action={t("create")} isReady={isReady} onDone={create} onClose={onClose}>
+      <Field label={t("name")} value={name} onInput={setName} isRequired isFirst />
+      <Field label="URL" value={url} onInput={setUrl} hint={t("issuerHint")} isRequired />
       <label class="check">
         <input type="checkbox" checked={isForLogin} onChange={(event) => setForLogin(event.currentTarget.checked)} />
-        {say("forLogin")}
+        {t("forLogin")}
       </label>
-      <Field label={say(isForLogin ? "clientId" : "audience")} value={audience} onInput={setAudience} isRequired />
+      <Field label={t(isForLogin ? "clientId" : "audience")} value={audience} onInput={setAudience} isRequired />
       {isForLogin && (
         <>
-          <ReturnAddresses of={name.trim()} />
-          <Field label={say("scopes")} value={scopes} onInput={setScopes} hint={say("scopesHint")} />
+          <RedirectUris issuerName={name.trim()} />
+          <Field label={t("scopes")} value={scopes} onInput={setScopes} hint={t("scopesHint")} />
         </>
       )}
       <div class="field">
-        <label for={text}>{say("claims")}</label>
+        <label for={text}>{t("claims")}</label>
         <textarea id={text} rows={2} value={claims} onInput={(event) => setClaims(event.currentTarget.value)} />
-        <small class={isRead ? "" : "error"}>{isRead ? say("claimsHint") : say("badMetadata", { n: said })}</small>
+        <small class={areClaimsValid ? "" : "error"}>
+          {areClaimsValid ? t("claimsHint") : t("badMetadata", { n: parsedClaims })}
+        </small>
       </div>
-      <ChosenRoles all={of.roles.map((role) => role.name)} chosen={roles} onChange={setRoles} />
-    </Asked>
+      <RolePicker all={access.roles.map((role) => role.name)} chosen={roles} onChange={setRoles} />
+    </FormDialog>
   );
 }

@@ -1,61 +1,61 @@
-// Logging in: alone at first, in front of the page when a login has ended. By a password, or at an issuer.
+// Password and OIDC login. Shown as a page at first, and as a dialog when a session expires.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { Trouble, textOf } from "../../api/client.ts";
-import { goTo, issuers, logInReturned } from "../../api/issuers.ts";
+import { ApiError, errorMessage } from "../../api/client.ts";
+import { beginOidcLogin, listLoginIssuers, completeOidcLogin } from "../../api/issuers.ts";
 import { logIn } from "../../api/server.ts";
-import { useAnswer } from "../../hooks/query.ts";
+import { useQuery } from "../../hooks/query.ts";
 import { Dialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
-import { isOfIssuer } from "../../display_name.ts";
-import { takeReturned } from "../../oidc_callback.ts";
+import { isExternalUser } from "../../display_name.ts";
+import { takeCallback } from "../../oidc_callback.ts";
 import { user } from "../../session.ts";
-import { say } from "../../i18n.ts";
-import { Looks } from "./account.tsx";
+import { t } from "../../i18n.ts";
+import { DisplaySettings } from "./account.tsx";
 
 function Issuers({ isBusy, onGo }: { isBusy: boolean; onGo: (issuer: string) => void }): JSX.Element | null {
-  // Where they cannot be had, a password still does.
-  const all = useAnswer(() => issuers().catch(() => []), []).data ?? [];
+  // Password login must work even if the issuer list fails to load.
+  const all = useQuery(() => listLoginIssuers().catch(() => []), []).data ?? [];
   if (all.length === 0) return null;
   return (
     <div class="issuers">
-      <span class="soft">{say("orPassword")}</span>
+      <span class="soft">{t("orPassword")}</span>
       {all.map((name) => (
         <button key={name} type="button" class="button" disabled={isBusy} onClick={() => onGo(name)}>
-          {say("logInAt", { name })}
+          {t("logInAt", { name })}
         </button>
       ))}
     </div>
   );
 }
 
-function Form({ name: known }: { name: string }): JSX.Element {
-  const [name, setName] = useState(known);
+function Form({ name: initialName }: { name: string }): JSX.Element {
+  const [name, setName] = useState(initialName);
   const [password, setPassword] = useState("");
   const [error, setError] = useState("");
-  const [returned] = useState(takeReturned);
-  const [isBusy, setBusy] = useState(returned !== undefined);
-  const isEnded = user.value !== "";
+  const [callback] = useState(takeCallback);
+  const [isBusy, setBusy] = useState(callback !== undefined);
+  const isExpired = user.value !== "";
   const act = (what: Promise<void>) => {
     setBusy(true);
     setError("");
-    what.catch((why: unknown) => {
-      setError(textOf(why));
+    what.catch((cause: unknown) => {
+      setError(errorMessage(cause));
       setBusy(false);
     });
   };
   useEffect(() => {
-    if (returned === undefined) return;
-    const { kept, state, error: why } = returned;
-    const begun = (kept as { state?: string } | undefined)?.state;
-    // Anybody can make a link that says anything.
-    if (begun !== state) act(Promise.reject(new Error(say("begunElsewhere"))));
-    else if (why !== "") act(Promise.reject(new Error(say("notLetIn", { why }))));
-    else act(logInReturned(returned));
+    if (callback === undefined) return;
+    const { kept, state, error: cause } = callback;
+    const expectedState = (kept as { state?: string } | undefined)?.state;
+    // Check `state` before showing the provider's error, because a forged link can contain any text.
+    if (expectedState !== state) act(Promise.reject(new Error(t("begunElsewhere"))));
+    else if (cause !== "") act(Promise.reject(new Error(t("loginDenied", { why: cause }))));
+    else act(completeOidcLogin(callback));
   }, []);
-  // Whoever goes back from the issuer finds the page as it was left.
+  // Enable the form again if the browser restores the page from its back/forward cache.
   useEffect(() => {
     const show = (event: PageTransitionEvent) => {
       if (event.persisted) setBusy(false);
@@ -65,24 +65,31 @@ function Form({ name: known }: { name: string }): JSX.Element {
   }, []);
   const submit = (event: Event) => {
     event.preventDefault();
-    const wrong = (why: unknown) => {
-      throw why instanceof Trouble && why.status === 403 ? new Error(say("wrongLogin")) : why;
+    const wrong = (cause: unknown) => {
+      throw cause instanceof ApiError && cause.status === 403 ? new Error(t("wrongLogin")) : cause;
     };
     act(logIn(name, password).catch(wrong));
   };
   return (
     <form onSubmit={submit}>
       <div class="body">
-        {isEnded && <p>{say("loginEnded")}</p>}
-        <Field label={say("user")} value={name} onInput={setName} completes="username" isRequired isFirst={known === ""} />
+        {isExpired && <p>{t("loginEnded")}</p>}
         <Field
-          label={say("password")}
+          label={t("user")}
+          value={name}
+          onInput={setName}
+          autocomplete="username"
+          isRequired
+          isFirst={initialName === ""}
+        />
+        <Field
+          label={t("password")}
           type="password"
           value={password}
           onInput={setPassword}
-          completes="current-password"
+          autocomplete="current-password"
           isRequired
-          isFirst={known !== ""}
+          isFirst={initialName !== ""}
         />
         {error !== "" && (
           <p class="error" role="alert">
@@ -92,10 +99,10 @@ function Form({ name: known }: { name: string }): JSX.Element {
       </div>
       <footer>
         <button type="submit" class="button main" disabled={isBusy}>
-          {say(isBusy && returned !== undefined ? "loggingIn" : "logIn")}
+          {t(isBusy && callback !== undefined ? "loggingIn" : "logIn")}
         </button>
       </footer>
-      <Issuers isBusy={isBusy} onGo={(issuer) => act(goTo(issuer))} />
+      <Issuers isBusy={isBusy} onGo={(issuer) => act(beginOidcLogin(issuer))} />
     </form>
   );
 }
@@ -103,8 +110,8 @@ function Form({ name: known }: { name: string }): JSX.Element {
 export function Login(): JSX.Element {
   if (user.value !== "") {
     return (
-      <Dialog title={say("logIn")}>
-        <Form name={isOfIssuer(user.value) ? "" : user.value} />
+      <Dialog title={t("logIn")}>
+        <Form name={isExternalUser(user.value) ? "" : user.value} />
       </Dialog>
     );
   }
@@ -113,7 +120,7 @@ export function Login(): JSX.Element {
       <h1>Quorate</h1>
       <Form name="" />
       <div class="looks">
-        <Looks />
+        <DisplaySettings />
       </div>
     </main>
   );

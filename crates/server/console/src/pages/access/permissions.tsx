@@ -1,49 +1,49 @@
-// What somebody may do: oneself, or a user that an administrator looks at.
+// Shows the effective permissions of the current user or of another user.
 
 import type { JSX } from "preact";
 
 import type { Permission, Role, User } from "../../api/access.ts";
-import { type Me, me, type One } from "../../api/server.ts";
-import { type Answer, useAnswer, useNews } from "../../hooks/query.ts";
+import { type Me, getMe, type ResourceKey } from "../../api/server.ts";
+import { type Query, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { Dialog } from "../../components/dialog.tsx";
-import { Shown } from "../../components/load_state.tsx";
-import { called } from "../../display_name.ts";
-import { listed, say } from "../../i18n.ts";
+import { LoadState } from "../../components/load_state.tsx";
+import { displayName } from "../../display_name.ts";
+import { formatList, t } from "../../i18n.ts";
 
-/** What one may do oneself, anew as soon as that changes. */
-export function useRights(of?: One): Answer<Me> {
-  const answer = useAnswer((signal) => me(of, signal), []);
-  useNews(answer.again, ({ again }) => again.includes("access"));
-  return answer;
+/** Fetches the current user's permissions, and refetches them when access control changes. */
+export function usePermissions(resource?: ResourceKey): Query<Me> {
+  const query = useQuery((signal) => getMe(resource, signal), []);
+  useServerEvents(query.refetch, ({ again }) => again.includes("access"));
+  return query;
 }
 
 const ACTIONS = ["r", "w", "a"] as const;
 
-/** What letters of a permission allow. */
-export const actionNamed = (letters: string): string =>
-  listed(ACTIONS.filter((it) => letters.includes(it)).map((it) => say(`may_${it}`))) || letters;
+/** Formats action letters such as "rw" as localized words. */
+export const actionLabel = (letters: string): string =>
+  formatList(ACTIONS.filter((it) => letters.includes(it)).map((it) => t(`may_${it}`))) || letters;
 
-export function Permitted({ of: { resource, action } }: { of: Permission }): JSX.Element {
+export function PermissionLabel({ permission: { resource, action } }: { permission: Permission }): JSX.Element {
   return (
     <>
-      <code>{resource}</code> <span class="tag">{actionNamed(action)}</span>
+      <code>{resource}</code> <span class="tag">{actionLabel(action)}</span>
     </>
   );
 }
 
-interface Right extends Permission {
-  /** The role that it comes from. */
+interface GrantedPermission extends Permission {
+  /** The role that grants the permission. */
   role?: string;
 }
 
-function List({ isAdmin, all }: { isAdmin: boolean; all: Right[] }): JSX.Element {
-  if (isAdmin) return <p>{say("mayAnything")}</p>;
-  if (all.length === 0) return <p>{say("mayNothing")}</p>;
+function List({ isAdmin, all }: { isAdmin: boolean; all: GrantedPermission[] }): JSX.Element {
+  if (isAdmin) return <p>{t("mayAnything")}</p>;
+  if (all.length === 0) return <p>{t("mayNothing")}</p>;
   return (
     <ul class="permissions">
       {all.map((it) => (
         <li key={`${it.role} ${it.resource} ${it.action}`}>
-          <Permitted of={it} />
+          <PermissionLabel permission={it} />
           {it.role !== undefined && <span class="soft">{it.role}</span>}
         </li>
       ))}
@@ -51,25 +51,25 @@ function List({ isAdmin, all }: { isAdmin: boolean; all: Right[] }): JSX.Element
   );
 }
 
-interface RightsProps {
-  of: User;
+interface UserPermissionsProps {
+  user: User;
   roles: Role[];
   onClose: () => void;
 }
 
-export function Rights({ of, roles, onClose }: RightsProps): JSX.Element {
-  const held = roles.filter((role) => of.roles.includes(role.name));
+export function UserPermissions({ user, roles, onClose }: UserPermissionsProps): JSX.Element {
+  const held = roles.filter((role) => user.roles.includes(role.name));
   const all = held.flatMap(({ name, permissions }) => permissions.map((it) => ({ ...it, role: name })));
   return (
-    <Dialog title={say("mayDoWhat", { name: of.name })} onClose={onClose}>
+    <Dialog title={t("mayDoWhat", { name: user.name })} onClose={onClose}>
       <div class="body last">
-        <List isAdmin={of.isAdmin} all={all} />
+        <List isAdmin={user.isAdmin} all={all} />
       </div>
     </Dialog>
   );
 }
 
-function mine({ namespaces, areas }: Me): Right[] {
+function toPermissions({ namespaces, areas }: Me): GrantedPermission[] {
   const all = [
     ...Object.entries(namespaces).map(([resource, action]) => ({ resource, action })),
     ...Object.entries(areas).map(([name, action]) => ({ resource: `cluster/${name}`, action })),
@@ -77,19 +77,19 @@ function mine({ namespaces, areas }: Me): Right[] {
   return all.filter((it) => it.action !== "");
 }
 
-export function MyRights({ name, onClose }: { name: string; onClose: () => void }): JSX.Element {
-  const answer = useRights();
+export function MyPermissions({ name, onClose }: { name: string; onClose: () => void }): JSX.Element {
+  const query = usePermissions();
   return (
-    <Dialog title={say("mayDoWhat", { name: called(name) })} onClose={onClose}>
+    <Dialog title={t("mayDoWhat", { name: displayName(name) })} onClose={onClose}>
       <div class="body last">
-        <Shown of={answer}>
-          {(told) => (
+        <LoadState query={query}>
+          {(response) => (
             <>
-              <List isAdmin={told.isAdmin} all={mine(told)} />
-              {!told.isAdmin && Object.keys(told.namespaces).length > 0 && <p class="soft">{say("mayInPart")}</p>}
+              <List isAdmin={response.isAdmin} all={toPermissions(response)} />
+              {!response.isAdmin && Object.keys(response.namespaces).length > 0 && <p class="soft">{t("mayInPart")}</p>}
             </>
           )}
-        </Shown>
+        </LoadState>
       </div>
     </Dialog>
   );

@@ -1,59 +1,67 @@
-// The nodes: who leads, who is behind, and what an operator must look at.
+// The cluster page: node roles, replication lag and alarms.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { lacks } from "../../api/forbidden.ts";
-import { type Cluster, cluster, connections, counts, handOver, type Node } from "../../api/server.ts";
-import { useAnswer, useEvery } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
-import { Shown, tell } from "../../components/load_state.tsx";
-import { count, say, type Word } from "../../i18n.ts";
-import { useRights } from "../access/permissions.tsx";
+import { missingPermissionMessage } from "../../api/forbidden.ts";
+import {
+  type Cluster,
+  getCluster,
+  getConnectionCounts,
+  getCounts,
+  transferLeadership,
+  type Node,
+} from "../../api/server.ts";
+import { useQuery, usePolling } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { formatNumber, t, type MessageKey } from "../../i18n.ts";
+import { usePermissions } from "../access/permissions.tsx";
 
-const EVERY_MS = 2000;
-/** All there is has to be looked at for it. */
-const COUNT_EVERY_MS = 15_000;
+const POLL_INTERVAL_MS = 2000;
+/** Counting scans all configs and services, so it is polled less often. */
+const COUNTS_POLL_INTERVAL_MS = 15_000;
 
 interface RowProps {
   node: Node;
-  of: Cluster;
+  cluster: Cluster;
   connected: number | undefined;
   mayChange: boolean;
   onHandOver: () => void;
 }
 
-function Row({ node, of, connected, mayChange, onHandOver }: RowProps): JSX.Element {
-  const isThis = node.id === of.nodeId;
-  const behind = node.matchingIndex === null ? undefined : Math.max(0, (of.lastIndex ?? 0) - node.matchingIndex);
+function Row({ node, cluster, connected, mayChange, onHandOver }: RowProps): JSX.Element {
+  const isThis = node.id === cluster.nodeId;
+  const behind = node.matchingIndex === null ? undefined : Math.max(0, (cluster.lastIndex ?? 0) - node.matchingIndex);
   return (
     <tr>
       <td class="mono">
         {node.http}
-        {isThis && <span class="mark">{say("thisNode")}</span>}
+        {isThis && <span class="mark">{t("thisNode")}</span>}
       </td>
       <td>
-        <span class={node.role === "leader" ? "role leads" : "role"}>{say(node.role)}</span>
+        <span class={node.role === "leader" ? "role leads" : "role"}>{t(node.role)}</span>
       </td>
       <td>
         <span class={node.isReachable ? "dot good" : "dot bad"}>
-          {say(node.isReachable ? "reachable" : "unreachable")}
+          {t(node.isReachable ? "reachable" : "unreachable")}
         </span>
         {node.waits !== null && <span class="soft"> {node.waits}</span>}
       </td>
-      <td data-label={say("behind")}>{behind !== undefined && say("entries", { n: behind })}</td>
-      <td data-label={say("connections")}>{connected !== undefined && count(connected)}</td>
-      <td data-label={say("release")}>{node.release ?? (isThis ? of.release : "")}</td>
+      <td data-label={t("behind")}>{behind !== undefined && t("entries", { n: behind })}</td>
+      <td data-label={t("connections")}>{connected !== undefined && formatNumber(connected)}</td>
+      <td data-label={t("release")}>{node.release ?? (isThis ? cluster.release : "")}</td>
       <td class="acts">
         {node.role === "follower" && node.isReachable && (
           <button
             type="button"
             class="quiet"
             disabled={!mayChange}
-            title={mayChange ? undefined : lacks("w", "cluster/members")}
+            title={mayChange ? undefined : missingPermissionMessage("w", "cluster/members")}
             onClick={onHandOver}
           >
-            {say("makeLeader")}
+            {t("makeLeader")}
           </button>
         )}
       </td>
@@ -61,82 +69,82 @@ function Row({ node, of, connected, mayChange, onHandOver }: RowProps): JSX.Elem
   );
 }
 
-function Figure({ name, value, of }: { name: Word; value: number; of?: number }): JSX.Element {
+function Stat({ name, value, total }: { name: MessageKey; value: number; total?: number }): JSX.Element {
   return (
     <div>
-      <dt>{say(name)}</dt>
+      <dt>{t(name)}</dt>
       <dd>
-        {count(value)}
-        {of !== undefined && <small> / {count(of)}</small>}
+        {formatNumber(value)}
+        {total !== undefined && <small> / {formatNumber(total)}</small>}
       </dd>
     </div>
   );
 }
 
-function Figures({ of }: { of: Cluster }): JSX.Element {
-  const counted = useAnswer(counts, []);
-  useEvery(COUNT_EVERY_MS, counted);
-  const { members } = of;
+function Stats({ cluster }: { cluster: Cluster }): JSX.Element {
+  const counted = useQuery(getCounts, []);
+  usePolling(COUNTS_POLL_INTERVAL_MS, counted);
+  const { members } = cluster;
   return (
     <dl class="figures">
-      <Figure name="nodes" value={members.filter((it) => it.isReachable).length} of={members.length} />
+      <Stat name="nodes" value={members.filter((it) => it.isReachable).length} total={members.length} />
       {counted.data !== undefined && (
         <>
-          <Figure name="configurations" value={counted.data.configs} />
-          <Figure name="services" value={counted.data.services} />
-          <Figure name="healthyInstances" value={counted.data.healthyInstances} of={counted.data.instances} />
+          <Stat name="configurations" value={counted.data.configs} />
+          <Stat name="services" value={counted.data.services} />
+          <Stat name="healthyInstances" value={counted.data.healthyInstances} total={counted.data.instances} />
         </>
       )}
-      <Figure name="revision" value={of.revision} />
+      <Stat name="revision" value={cluster.revision} />
     </dl>
   );
 }
 
 export function ClusterPage(): JSX.Element {
-  const answer = useAnswer(cluster, []);
-  const connected = useAnswer(connections, []);
-  const rights = useRights();
+  const query = useQuery(getCluster, []);
+  const connected = useQuery(getConnectionCounts, []);
+  const permissions = usePermissions();
   const [next, setNext] = useState<Node | undefined>(undefined);
-  useEvery(EVERY_MS, answer);
-  useEvery(EVERY_MS, connected);
+  usePolling(POLL_INTERVAL_MS, query);
+  usePolling(POLL_INTERVAL_MS, connected);
   return (
     <section class="sheet">
-      <h1>{say("cluster")}</h1>
-      <Shown of={answer}>
-        {(of) => (
+      <h1>{t("cluster")}</h1>
+      <LoadState query={query}>
+        {(cluster) => (
           <>
-            {of.leader === null && (
+            {cluster.leader === null && (
               <p class="warning" role="alert">
-                {say("noLeader")}
+                {t("noLeader")}
               </p>
             )}
-            {of.problems.length > 0 && (
+            {cluster.problems.length > 0 && (
               <div class="warning">
-                <b>{say("problems")}</b>
+                <b>{t("problems")}</b>
                 <ul>
-                  {of.problems.map((it) => (
+                  {cluster.problems.map((it) => (
                     <li key={it}>{it}</li>
                   ))}
                 </ul>
               </div>
             )}
-            <Figures of={of} />
+            <Stats cluster={cluster} />
             <table>
               <thead>
                 <tr>
                   {(["node", "role", "state", "behind", "connections", "release", "actions"] as const).map((it) => (
-                    <th key={it}>{say(it)}</th>
+                    <th key={it}>{t(it)}</th>
                   ))}
                 </tr>
               </thead>
               <tbody>
-                {of.members.map((it) => (
+                {cluster.members.map((it) => (
                   <Row
                     key={it.id}
                     node={it}
-                    of={of}
+                    cluster={cluster}
                     connected={connected.data?.get(it.http)}
-                    mayChange={rights.data?.areas["members"]?.includes("w") !== false}
+                    mayChange={permissions.data?.areas["members"]?.includes("w") !== false}
                     onHandOver={() => setNext(it)}
                   />
                 ))}
@@ -144,20 +152,20 @@ export function ClusterPage(): JSX.Element {
             </table>
           </>
         )}
-      </Shown>
+      </LoadState>
       {next !== undefined && (
-        <Asked
-          title={say("makeLeader")}
-          action={say("makeLeader")}
+        <FormDialog
+          title={t("makeLeader")}
+          action={t("makeLeader")}
           onDone={async () => {
-            await handOver(next.id);
-            answer.again();
-            tell(say("handedOver", { name: next.http }));
+            await transferLeadership(next.id);
+            query.refetch();
+            showToast(t("handedOver", { name: next.http }));
           }}
           onClose={() => setNext(undefined)}
         >
-          <p>{say("makeLeaderTells", { name: next.http })}</p>
-        </Asked>
+          <p>{t("makeLeaderDetail", { name: next.http })}</p>
+        </FormDialog>
       )}
     </section>
   );

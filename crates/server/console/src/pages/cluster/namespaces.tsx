@@ -1,135 +1,140 @@
-// Namespaces: made, renamed, and deleted with a warning of what goes with them.
+// The namespaces page: create, rename and delete.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { change, find, findAll, MOST } from "../../api/configs.ts";
-import { endGray } from "../../api/gray.ts";
-import { lacks } from "../../api/forbidden.ts";
-import { createNamespace, editNamespace, type Namespace, namespaces, removeNamespace } from "../../api/server.ts";
+import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
+import { stopGrayRelease } from "../../api/gray.ts";
+import { missingPermissionMessage } from "../../api/forbidden.ts";
+import { createNamespace, editNamespace, type Namespace, listNamespaces, removeNamespace } from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
-import { useAnswer, useNews } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
+import { useQuery, useServerEvents } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { Shown } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { hue, refreshNamespaces } from "../../components/namespace_switcher.tsx";
-import { nameOf } from "../../selection.ts";
-import { go, href, namespace, PUBLIC } from "../../router.ts";
-import { count, say } from "../../i18n.ts";
-import { useRights } from "../access/permissions.tsx";
+import { qualifiedName } from "../../selection.ts";
+import { navigate, href, namespace, PUBLIC } from "../../router.ts";
+import { formatNumber, t } from "../../i18n.ts";
+import { usePermissions } from "../access/permissions.tsx";
 
 interface FormProps {
-  /** `undefined` for one that is made. */
-  of?: Namespace;
+  /** Absent when creating a namespace. */
+  target?: Namespace;
   onDone: () => void;
   onClose: () => void;
 }
 
-function Form({ of, onDone, onClose }: FormProps): JSX.Element {
-  const [id, setId] = useState(of?.id ?? "");
-  const [name, setName] = useState(of?.name ?? "");
-  const [description, setDescription] = useState(of?.description ?? "");
+function Form({ target, onDone, onClose }: FormProps): JSX.Element {
+  const [id, setId] = useState(target?.id ?? "");
+  const [name, setName] = useState(target?.name ?? "");
+  const [description, setDescription] = useState(target?.description ?? "");
   const save = async () => {
-    if (of === undefined) await createNamespace(id.trim(), name.trim(), description);
-    else await editNamespace(of.id, name.trim(), description);
+    if (target === undefined) await createNamespace(id.trim(), name.trim(), description);
+    else await editNamespace(target.id, name.trim(), description);
     onDone();
   };
   return (
-    <Asked
-      title={of === undefined ? say("newNamespace") : say("rename")}
-      action={say(of === undefined ? "create" : "save")}
+    <FormDialog
+      title={target === undefined ? t("newNamespace") : t("rename")}
+      action={t(target === undefined ? "create" : "save")}
       isReady={name.trim() !== ""}
       onDone={save}
       onClose={onClose}
     >
-      <Field label={say("name")} value={name} onInput={setName} isRequired isFirst />
-      {of === undefined && <Field label={say("namespaceId")} value={id} onInput={setId} hint={say("idHint")} />}
-      <Field label={say("description")} value={description} onInput={setDescription} />
-    </Asked>
+      <Field label={t("name")} value={name} onInput={setName} isRequired isFirst />
+      {target === undefined && <Field label={t("namespaceId")} value={id} onInput={setId} hint={t("idHint")} />}
+      <Field label={t("description")} value={description} onInput={setDescription} />
+    </FormDialog>
   );
 }
 
-/** Shown of what goes with it: what was written last. */
-const FIRST = 10;
+/** Number of recently modified configs listed in the delete confirmation. */
+const PREVIEW_ROWS = 10;
 
 /**
- * Deletes all that is in it: the name alone would leave that behind, where nobody sees it.
+ * Deletes a namespace's configs and gray releases, so that deleting the namespace leaves no hidden data.
  *
- * @param newest when the last of what was seen in it was written
+ * @param newest the latest modification time among the configs shown in the confirmation
  */
-async function empty({ id, configs }: Namespace, newest: number): Promise<void> {
-  const all = await findAll({ namespace: id });
-  // Nobody was asked about what came since.
-  if (all.length > configs || all.some((it) => it.modified > newest)) throw new Error(say("removeStopped"));
-  for (let at = 0; at < all.length; at += MOST) {
-    const rows = all.slice(at, at + MOST);
-    await change(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
-    for (const row of rows.filter((it) => it.hasGray)) await endGray(row);
+async function deleteAllConfigs({ id, configs }: Namespace, newest: number): Promise<void> {
+  const all = await findAllConfigs({ namespace: id });
+  // The confirmation does not cover configs written after it was shown.
+  if (all.length > configs || all.some((it) => it.modified > newest)) throw new Error(t("removeStopped"));
+  for (let index = 0; index < all.length; index += MAX_PAGE_SIZE) {
+    const rows = all.slice(index, index + MAX_PAGE_SIZE);
+    await applyChanges(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
+    for (const row of rows.filter((it) => it.hasGray)) await stopGrayRelease(row);
   }
 }
 
-function Remove({ of, onDone, onClose }: FormProps & { of: Namespace }): JSX.Element {
+function Remove({ target, onDone, onClose }: FormProps & { target: Namespace }): JSX.Element {
   const [typed, setTyped] = useState("");
-  const isEmpty = of.configs === 0;
-  const first = useAnswer((signal) => find({ namespace: of.id, sort: "time" }, 0, FIRST, signal), []);
-  const services = useAnswer((signal) => findServices({ namespace: of.id }, 0, 1, signal), []);
-  const served = services.data?.total ?? 0;
+  const isEmpty = target.configs === 0;
+  const first = useQuery((signal) => findConfigs({ namespace: target.id, sort: "time" }, 0, PREVIEW_ROWS, signal), []);
+  const services = useQuery((signal) => findServices({ namespace: target.id }, 0, 1, signal), []);
+  const serviceCount = services.data?.total ?? 0;
   const remove = async () => {
     try {
-      await empty(of, first.data?.items[0]?.modified ?? 0);
-    } catch (why) {
-      throw isConflict(why) ? new Error(say("removeStopped"), { cause: why }) : why;
+      await deleteAllConfigs(target, first.data?.items[0]?.modified ?? 0);
+    } catch (cause) {
+      throw isConflict(cause) ? new Error(t("removeStopped"), { cause }) : cause;
     }
-    await removeNamespace(of.id);
-    if (namespace.value === of.id) go(href("namespaces", { ns: PUBLIC }));
+    await removeNamespace(target.id);
+    if (namespace.value === target.id) navigate(href("namespaces", { ns: PUBLIC }));
     onDone();
   };
   return (
-    <Asked
-      title={say("removeNamespace", { name: of.name })}
-      action={say("remove")}
+    <FormDialog
+      title={t("removeNamespace", { name: target.name })}
+      action={t("remove")}
       isDangerous
-      isReady={isEmpty || (typed === of.id && first.data !== undefined)}
+      isReady={isEmpty || (typed === target.id && first.data !== undefined)}
       onDone={remove}
       onClose={onClose}
     >
       {isEmpty ? (
-        <p>{say("removeEmpty")}</p>
+        <p>{t("removeEmpty")}</p>
       ) : (
         <>
           <ul class="names">
             {first.data?.items.map((it) => (
-              <li key={nameOf(it)}>
+              <li key={qualifiedName(it)}>
                 <span class="mono">{it.id}</span> <span class="soft">{it.group}</span>
               </li>
             ))}
-            {of.configs > FIRST && <li class="soft">…</li>}
+            {target.configs > PREVIEW_ROWS && <li class="soft">…</li>}
           </ul>
-          <p>{say("removeManyTells")}</p>
-          <Field label={say("removeFull", { n: of.configs, id: of.id })} value={typed} onInput={setTyped} isFirst />
+          <p>{t("removeManyDetail")}</p>
+          <Field
+            label={t("removeFull", { n: target.configs, id: target.id })}
+            value={typed}
+            onInput={setTyped}
+            isFirst
+          />
         </>
       )}
-      {served > 0 && <p>{say("removeServices", { n: served })}</p>}
-    </Asked>
+      {serviceCount > 0 && <p>{t("removeServices", { n: serviceCount })}</p>}
+    </FormDialog>
   );
 }
 
 export function NamespacesPage(): JSX.Element {
-  const answer = useAnswer(namespaces, []);
-  useNews(answer.again, ({ configs, again }) => configs.length > 0 || again.length > 0);
-  const [open, setOpen] = useState<{ what: "new" | "edit" | "remove"; of?: Namespace } | undefined>(undefined);
-  const rights = useRights();
-  const mayMake = rights.data?.areas["namespaces"]?.includes("w") !== false;
-  const mayEdit = (id: string) => rights.data?.namespaces[id]?.includes("a") !== false;
-  const other = answer.data?.find((it) => it.id !== namespace.value);
+  const query = useQuery(listNamespaces, []);
+  useServerEvents(query.refetch, ({ configs, again }) => configs.length > 0 || again.length > 0);
+  const [open, setOpen] = useState<{ kind: "new" | "edit" | "remove"; target?: Namespace } | undefined>(undefined);
+  const permissions = usePermissions();
+  const mayCreate = permissions.data?.areas["namespaces"]?.includes("w") !== false;
+  const mayEdit = (id: string) => permissions.data?.namespaces[id]?.includes("a") !== false;
+  const other = query.data?.find((it) => it.id !== namespace.value);
   const close = () => setOpen(undefined);
   const done = () => {
-    answer.again();
+    query.refetch();
     refreshNamespaces();
   };
-  const whyNot = mayMake ? undefined : lacks("w", "cluster/namespaces");
+  const deniedReason = mayCreate ? undefined : missingPermissionMessage("w", "cluster/namespaces");
   const row = (it: Namespace) => (
     <tr key={it.id}>
       <td>
@@ -139,7 +144,7 @@ export function NamespacesPage(): JSX.Element {
         </a>
       </td>
       <td class="mono">{it.id}</td>
-      <td data-label={say("configurations")}>{count(it.configs)}</td>
+      <td data-label={t("configurations")}>{formatNumber(it.configs)}</td>
       <td class="grows soft">{it.description}</td>
       <td class="acts">
         {it.id !== PUBLIC && (
@@ -148,19 +153,19 @@ export function NamespacesPage(): JSX.Element {
               type="button"
               class="quiet"
               disabled={!mayEdit(it.id)}
-              title={mayEdit(it.id) ? undefined : lacks("a", `${it.id}:*:*`)}
-              onClick={() => setOpen({ what: "edit", of: it })}
+              title={mayEdit(it.id) ? undefined : missingPermissionMessage("a", `${it.id}:*:*`)}
+              onClick={() => setOpen({ kind: "edit", target: it })}
             >
-              {say("rename")}
+              {t("rename")}
             </button>
             <button
               type="button"
               class="quiet"
-              disabled={!mayMake}
-              title={whyNot}
-              onClick={() => setOpen({ what: "remove", of: it })}
+              disabled={!mayCreate}
+              title={deniedReason}
+              onClick={() => setOpen({ kind: "remove", target: it })}
             >
-              {say("remove")}
+              {t("remove")}
             </button>
           </>
         )}
@@ -170,36 +175,46 @@ export function NamespacesPage(): JSX.Element {
   return (
     <section class="sheet">
       <header>
-        <h1>{say("namespaces")}</h1>
+        <h1>{t("namespaces")}</h1>
         <div class="acts">
           {other !== undefined && (
             <a class="button" href={href("compare", { with: other.id })}>
-              {say("compareShort")}
+              {t("compareShort")}
             </a>
           )}
-          <button type="button" class="button main" disabled={!mayMake} title={whyNot} onClick={() => setOpen({ what: "new" })}>
+          <button
+            type="button"
+            class="button main"
+            disabled={!mayCreate}
+            title={deniedReason}
+            onClick={() => setOpen({ kind: "new" })}
+          >
             <Icon name="plus" />
-            {say("newNamespace")}
+            {t("newNamespace")}
           </button>
         </div>
       </header>
-      <Shown of={answer}>
+      <LoadState query={query}>
         {(all) => (
           <table>
             <thead>
               <tr>
                 {(["name", "namespaceId", "configurations", "description", "actions"] as const).map((it) => (
-                  <th key={it}>{say(it)}</th>
+                  <th key={it}>{t(it)}</th>
                 ))}
               </tr>
             </thead>
             <tbody>{all.map(row)}</tbody>
           </table>
         )}
-      </Shown>
-      {open?.what === "new" && <Form onDone={done} onClose={close} />}
-      {open?.what === "edit" && open.of !== undefined && <Form of={open.of} onDone={done} onClose={close} />}
-      {open?.what === "remove" && open.of !== undefined && <Remove of={open.of} onDone={done} onClose={close} />}
+      </LoadState>
+      {open?.kind === "new" && <Form onDone={done} onClose={close} />}
+      {open?.kind === "edit" && open.target !== undefined && (
+        <Form target={open.target} onDone={done} onClose={close} />
+      )}
+      {open?.kind === "remove" && open.target !== undefined && (
+        <Remove target={open.target} onDone={done} onClose={close} />
+      )}
     </section>
   );
 }

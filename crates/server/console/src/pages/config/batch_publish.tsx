@@ -1,80 +1,92 @@
-// Drafts that are published together: all of them, or none.
+// Lists the user's drafts and publishes them atomically.
 
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { isConflict, textOf, Trouble } from "../../api/client.ts";
-import { change, type Config, type Key, read } from "../../api/configs.ts";
-import { type Draft, drafts, over, placeOf, setDraft } from "../../drafts.ts";
-import { useAnswer } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
+import { isConflict, errorMessage, ApiError } from "../../api/client.ts";
+import { applyChanges, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { type Draft, drafts, rebaseDraft, draftTarget, setDraft } from "../../drafts.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
-import { Shown } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { href } from "../../router.ts";
-import { say } from "../../i18n.ts";
-import { Differences } from "./metadata_diff.tsx";
-import { addressees, WillTell } from "./clients.tsx";
-import { Discard } from "./discard.tsx";
-import { tellUndoable } from "./bulk_actions.tsx";
+import { t } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
+import { getAffectedListeners, AffectedClients } from "./clients.tsx";
+import { DiscardDialog } from "./discard.tsx";
+import { showUndoToast } from "./bulk_actions.tsx";
 
-interface Open {
+interface PendingDraft {
   draft: string;
-  key: Key;
+  key: ConfigKey;
   live: Config | undefined;
   wanted: Draft;
 }
 
-/** Those that have a name, each over what is live. */
-async function opened(signal: AbortSignal): Promise<Open[]> {
-  const found = Object.entries(drafts.peek()).map(async ([draft, wanted]) => {
-    const key = placeOf(draft, wanted);
+/** Returns the drafts that have a data ID, each rebased on its live config. */
+async function loadPendingDrafts(signal: AbortSignal): Promise<PendingDraft[]> {
+  const found = Object.entries(drafts.peek()).map(async ([draft, desired]) => {
+    const key = draftTarget(draft, desired);
     if (key === undefined) return [];
-    const live = await read(key, signal);
-    return [{ draft, key, live, wanted: over(live, wanted) }];
+    const live = await getConfig(key, signal);
+    return [{ draft, key, live, wanted: rebaseDraft(live, desired) }];
   });
   return (await Promise.all(found)).flat();
 }
 
-/** Somebody has published or deleted it since the draft was begun. */
-const isOther = ({ live, wanted }: Open): boolean => wanted.base !== (live?.md5 ?? "");
+/** Returns whether the content was changed or deleted since editing began. */
+const hasConflict = ({ live, wanted: desired }: PendingDraft): boolean => desired.base !== (live?.md5 ?? "");
 
-function WhoIsTold({ of }: { of: Key }): JSX.Element {
-  const told = useAnswer((signal) => addressees(of, signal), []);
-  return <div class="bar soft">{told.data === undefined ? "\u00a0" : <WillTell of={told.data} />}</div>;
+function AffectedClientsBar({ configKey }: { configKey: ConfigKey }): JSX.Element {
+  const listenersQuery = useQuery((signal) => getAffectedListeners(configKey, signal), []);
+  return (
+    <div class="bar soft">
+      {listenersQuery.data === undefined ? "\u00a0" : <AffectedClients listeners={listenersQuery.data} />}
+    </div>
+  );
 }
 
-function Together({ all, onOutdated, onClose }: { all: Open[]; onOutdated: () => void; onClose: () => void }): JSX.Element {
+function BatchReview({
+  all,
+  onOutdated,
+  onClose,
+}: {
+  all: PendingDraft[];
+  onOutdated: () => void;
+  onClose: () => void;
+}): JSX.Element {
   const [shown, setShown] = useState(0);
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
   const open = all[shown];
   const seen = useRef(new Set<string>());
-  const nameOf = ({ draft, live }: Open): string => `${draft} ${live?.md5}`;
+  const nameOf = ({ draft, live }: PendingDraft): string => `${draft} ${live?.md5}`;
   useEffect(() => {
     if (open !== undefined) seen.current.add(nameOf(open));
   }, [open]);
   const publish = async () => {
-    // What somebody else has published is not replaced before one has looked at it.
-    const unseen = all.findIndex((it) => isOther(it) && !seen.current.has(nameOf(it)));
+    // The user must view each conflicting config before overwriting it.
+    const unseen = all.findIndex((it) => hasConflict(it) && !seen.current.has(nameOf(it)));
     if (unseen >= 0) {
       setShown(unseen);
-      setError(say("oneChanged", { name: all[unseen]?.key.id ?? "" }));
+      setError(t("oneChanged", { name: all[unseen]?.key.id ?? "" }));
       return;
     }
     setBusy(true);
     setError("");
     try {
-      // Format, description and tags that one did not touch are as they are by now.
-      const latest = all.map(async (it) => ({ ...it, wanted: over(await read(it.key), it.wanted) }));
-      const revision = await change(await Promise.all(latest));
+      // Read again, so that fields that the user did not edit keep their latest values.
+      const latest = all.map(async (it) => ({ ...it, wanted: rebaseDraft(await getConfig(it.key), it.wanted) }));
+      const revision = await applyChanges(await Promise.all(latest));
       for (const { draft } of all) setDraft(draft, undefined);
-      tellUndoable(say("publishedMany", { n: all.length }), revision);
+      showUndoToast(t("publishedMany", { n: all.length }), revision);
       onClose();
-    } catch (why) {
-      const part = why instanceof Trouble ? why.part : 0;
+    } catch (cause) {
+      const part = cause instanceof ApiError ? cause.part : 0;
       if (part > 0) setShown(part - 1);
-      setError(isConflict(why) ? say("oneChanged", { name: all[part - 1]?.key.id ?? "" }) : textOf(why));
-      if (isConflict(why)) onOutdated();
+      setError(isConflict(cause) ? t("oneChanged", { name: all[part - 1]?.key.id ?? "" }) : errorMessage(cause));
+      if (isConflict(cause)) onOutdated();
       setBusy(false);
     }
   };
@@ -82,11 +94,11 @@ function Together({ all, onOutdated, onClose }: { all: Open[]; onOutdated: () =>
     <>
       <div class="history">
         <ol>
-          {all.map((it, at) => (
+          {all.map((it, index) => (
             <li key={it.draft}>
-              <button type="button" aria-pressed={at === shown} onClick={() => setShown(at)}>
+              <button type="button" aria-pressed={index === shown} onClick={() => setShown(index)}>
                 <b>{it.key.id}</b>
-                {isOther(it) && <span class="mark">{say("changedSince")}</span>}
+                {hasConflict(it) && <span class="mark">{t("changedSince")}</span>}
                 <span class="soft">
                   {it.key.namespace} · {it.key.group}
                 </span>
@@ -96,14 +108,14 @@ function Together({ all, onOutdated, onClose }: { all: Open[]; onOutdated: () =>
         </ol>
         {open !== undefined && (
           <div class="version" key={open.draft}>
-            <WhoIsTold of={open.key} />
-            <Differences before={open.live} after={open.wanted} />
-            <Compared
-              names={[say("live"), say("yours")]}
+            <AffectedClientsBar configKey={open.key} />
+            <MetadataDiff before={open.live} after={open.wanted} />
+            <DiffView
+              names={[t("live"), t("yours")]}
               before={open.live?.content ?? ""}
               after={open.wanted.content}
               format={open.wanted.type}
-              label={say("editorLabel", { name: open.key.id })}
+              label={t("editorLabel", { name: open.key.id })}
             />
           </div>
         )}
@@ -114,12 +126,12 @@ function Together({ all, onOutdated, onClose }: { all: Open[]; onOutdated: () =>
         </p>
       )}
       <footer>
-        <span class="soft">{say("allOrNone")}</span>
+        <span class="soft">{t("allOrNone")}</span>
         <button type="button" class="button" onClick={onClose}>
-          {say("cancel")}
+          {t("cancel")}
         </button>
         <button type="button" class="button main" disabled={isBusy || all.length === 0} onClick={publish}>
-          {all.length === 1 ? say("publish") : say("publishMany", { n: all.length })}
+          {all.length === 1 ? t("publish") : t("publishMany", { n: all.length })}
         </button>
       </footer>
     </>
@@ -127,10 +139,12 @@ function Together({ all, onOutdated, onClose }: { all: Open[]; onOutdated: () =>
 }
 
 function Review({ onClose }: { onClose: () => void }): JSX.Element {
-  const answer = useAnswer(opened, []);
+  const query = useQuery(loadPendingDrafts, []);
   return (
-    <Dialog title={say("whatChanges")} isWide onClose={onClose}>
-      <Shown of={answer}>{(all) => <Together all={all} onOutdated={answer.again} onClose={onClose} />}</Shown>
+    <Dialog title={t("whatChanges")} isWide onClose={onClose}>
+      <LoadState query={query}>
+        {(all) => <BatchReview all={all} onOutdated={query.refetch} onClose={onClose} />}
+      </LoadState>
     </Dialog>
   );
 }
@@ -140,22 +154,25 @@ export function Drafts(): JSX.Element | null {
   const [dropped, setDropped] = useState("");
   const all = Object.entries(drafts.value);
   if (all.length === 0) return null;
-  const named = all.filter(([draft, content]) => placeOf(draft, content) !== undefined).length;
+  const named = all.filter(([draft, content]) => draftTarget(draft, content) !== undefined).length;
   const row = ([draft, content]: [string, Draft]) => {
-    const key = placeOf(draft, content);
+    const key = draftTarget(draft, content);
     const [ns, , name] = draft.split("/").map(decodeURIComponent);
-    const place = { ns, group: key?.group, id: key?.id };
+    const params = { ns, group: key?.group, id: key?.id };
     return (
       <tr key={draft}>
         <td class="grows">
-          <a class="mono" href={content.to === undefined ? href("config", place) : href("new", { ...place, draft: name })}>
-            {key?.id ?? say("newConfiguration")}
+          <a
+            class="mono"
+            href={content.to === undefined ? href("config", params) : href("new", { ...params, draft: name })}
+          >
+            {key?.id ?? t("newConfiguration")}
           </a>{" "}
           <span class="soft">{key === undefined ? ns : `${ns} · ${key.group}`}</span>
         </td>
         <td class="acts">
           <button type="button" class="quiet" onClick={() => setDropped(draft)}>
-            {say("discard")}
+            {t("discard")}
           </button>
         </td>
       </tr>
@@ -164,10 +181,10 @@ export function Drafts(): JSX.Element | null {
   return (
     <>
       <header>
-        <h1>{say("drafts")}</h1>
+        <h1>{t("drafts")}</h1>
         {named > 0 && (
           <button type="button" class="button main" onClick={() => setOpen(true)}>
-            {named === 1 ? say("review") : say("reviewMany", { n: named })}
+            {named === 1 ? t("review") : t("reviewMany", { n: named })}
           </button>
         )}
       </header>
@@ -175,9 +192,7 @@ export function Drafts(): JSX.Element | null {
         <tbody>{all.map(row)}</tbody>
       </table>
       {isOpen && <Review onClose={() => setOpen(false)} />}
-      {dropped !== "" && (
-        <Discard onDone={() => setDraft(dropped, undefined)} onClose={() => setDropped("")} />
-      )}
+      {dropped !== "" && <DiscardDialog onDone={() => setDraft(dropped, undefined)} onClose={() => setDropped("")} />}
     </>
   );
 }

@@ -1,57 +1,64 @@
-// What is done with several configurations at once, each after a look at what it changes.
+// Bulk actions on configs: delete, export and import.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { entriesOf, exported, importArchive } from "../../api/archive.ts";
+import { readArchiveEntries, exportArchive, importArchive } from "../../api/archive.ts";
 import { isConflict } from "../../api/client.ts";
-import { change, findAll, read, type Row, undo } from "../../api/configs.ts";
-import { useAnswer } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
-import { Told } from "../../components/field.tsx";
+import { applyChanges, findAllConfigs, getConfig, type ConfigSummary, rollBack } from "../../api/configs.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { EmptyState } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { complain, Shown, tell } from "../../components/load_state.tsx";
-import { known } from "../../components/namespace_switcher.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showError, showToast } from "../../components/toast.tsx";
+import { cachedNamespaces } from "../../components/namespace_switcher.tsx";
 import { md5 } from "../../md5.ts";
-import { nameOf, pick, picked } from "../../selection.ts";
-import { go, href, namespace } from "../../router.ts";
-import { say, type Word } from "../../i18n.ts";
-import { type Planned, Plans } from "./import_preview.tsx";
+import { qualifiedName, setSelection, selection } from "../../selection.ts";
+import { navigate, href, namespace } from "../../router.ts";
+import { t, type MessageKey } from "../../i18n.ts";
+import { type PlannedChange, PlannedChanges } from "./import_preview.tsx";
 
-/** Says what was done, beside the way back. */
-export function tellUndoable(text: string, revision: number): void {
-  const back = () => void undo({ revision }).then(() => tell(say("undone")), complain);
-  tell(text, { text: say("undo"), act: back });
+/** Shows a toast with an Undo button that rolls back the revision. */
+export function showUndoToast(text: string, revision: number): void {
+  const back = () => void rollBack({ revision }).then(() => showToast(t("undone")), showError);
+  showToast(text, { text: t("undo"), act: back });
 }
 
-function Remove({ rows: all, onClose }: { rows: Row[]; onClose: () => void }): JSX.Element {
-  // What was seen when it was asked, not what comes while one thinks.
+function Remove({ rows: all, onClose }: { rows: ConfigSummary[]; onClose: () => void }): JSX.Element {
+  // Delete only the versions that were selected when the dialog opened.
   const [rows] = useState(all);
   const remove = async () => {
     try {
-      const revision = await change(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
-      pick(namespace.peek(), []);
-      tellUndoable(say("removedMany", { n: rows.length }), revision);
-    } catch (why) {
-      throw isConflict(why) ? new Error(say("notRemoved"), { cause: why }) : why;
+      const revision = await applyChanges(rows.map((row) => ({ key: row, live: row, wanted: undefined })));
+      setSelection(namespace.peek(), []);
+      showUndoToast(t("removedMany", { n: rows.length }), revision);
+    } catch (cause) {
+      throw isConflict(cause) ? new Error(t("notRemoved"), { cause }) : cause;
     }
   };
   return (
-    <Asked title={say("removeMany", { n: rows.length })} action={say("remove")} isDangerous onDone={remove} onClose={onClose}>
+    <FormDialog
+      title={t("removeMany", { n: rows.length })}
+      action={t("remove")}
+      isDangerous
+      onDone={remove}
+      onClose={onClose}
+    >
       <ul class="names">
         {rows.map((row) => (
-          <li key={nameOf(row)}>
+          <li key={qualifiedName(row)}>
             <span class="mono">{row.id}</span> <span class="soft">{row.group}</span>
           </li>
         ))}
       </ul>
-      <p>{say("removeManyTells")}</p>
-    </Asked>
+      <p>{t("removeManyDetail")}</p>
+    </FormDialog>
   );
 }
 
-async function save(rows: Row[]): Promise<void> {
-  const url = URL.createObjectURL(await exported(namespace.peek(), rows));
+async function downloadArchive(rows: ConfigSummary[]): Promise<void> {
+  const url = URL.createObjectURL(await exportArchive(namespace.peek(), rows));
   const link = document.createElement("a");
   link.href = url;
   link.download = `${namespace.peek()}.zip`;
@@ -59,55 +66,55 @@ async function save(rows: Row[]): Promise<void> {
   setTimeout(() => URL.revokeObjectURL(url), 60_000);
 }
 
-/** In the place of the filters, as long as something is picked. */
-export function WithPicked(): JSX.Element {
+/** The toolbar that replaces the filters while configs are selected. */
+export function BulkActions(): JSX.Element {
   const [isRemoving, setRemoving] = useState(false);
-  const rows = [...picked.value.rows.values()];
-  const other = known.value.find((it) => it.id !== namespace.value)?.id;
+  const rows = [...selection.value.rows.values()];
+  const other = cachedNamespaces.value.find((it) => it.id !== namespace.value)?.id;
   const mayWrite = rows.every((row) => row.mayWrite);
-  const clear = () => pick(namespace.peek(), []);
+  const clear = () => setSelection(namespace.peek(), []);
   return (
     <div class="picked">
-      <button type="button" class="quiet square" aria-label={say("clearPicked")} onClick={clear}>
+      <button type="button" class="quiet square" aria-label={t("clearPicked")} onClick={clear}>
         <Icon name="close" />
       </button>
-      <b role="status">{say("picked", { n: rows.length })}</b>
+      <b role="status">{t("picked", { n: rows.length })}</b>
       {other !== undefined && (
-        <button type="button" class="button" onClick={() => go(href("compare", { with: other, only: "picked" }))}>
-          {say("copyTo")}
+        <button type="button" class="button" onClick={() => navigate(href("compare", { with: other, only: "picked" }))}>
+          {t("copyTo")}
         </button>
       )}
-      <button type="button" class="button" onClick={() => void save(rows).catch(complain)}>
-        {say("export")}
+      <button type="button" class="button" onClick={() => void downloadArchive(rows).catch(showError)}>
+        {t("export")}
       </button>
       <button
         type="button"
         class="button"
         disabled={!mayWrite}
-        title={mayWrite ? undefined : say("forbidden")}
+        title={mayWrite ? undefined : t("forbidden")}
         onClick={() => setRemoving(true)}
       >
-        {say("remove")}
+        {t("remove")}
       </button>
       {isRemoving && <Remove rows={rows} onClose={() => setRemoving(false)} />}
     </div>
   );
 }
 
-/** What comes first is what changes something. */
-const ORDER: Word[] = ["isNew", "differs", "isSame"];
+/** Preview order: new and changed configs before identical ones. */
+const ORDER: MessageKey[] = ["isNew", "differs", "isSame"];
 
-/** What an archive would change in the namespace that is open. */
-async function planned(file: File, signal: AbortSignal): Promise<Planned[]> {
-  const entries = await entriesOf(file);
+/** Compares an archive with the current namespace. */
+async function planImport(file: File, signal: AbortSignal): Promise<PlannedChange[]> {
+  const entries = await readArchiveEntries(file);
   const ns = namespace.peek();
-  const there = new Map((await findAll({ namespace: ns }, signal)).map((row) => [nameOf(row), row]));
-  const plans: Planned[] = [];
-  // One after the other: together they may be more than there is memory for.
+  const existing = new Map((await findAllConfigs({ namespace: ns }, signal)).map((row) => [qualifiedName(row), row]));
+  const plans: PlannedChange[] = [];
+  // Decompress one entry at a time to limit memory use.
   for (const { group, id, content } of entries) {
-    const live = there.get(nameOf({ group, id }));
-    const texts: Planned["texts"] = async (stop) => {
-      const [after, before] = await Promise.all([content(), live && read(live, stop)]);
+    const live = existing.get(qualifiedName({ group, id }));
+    const texts: PlannedChange["texts"] = async (stop) => {
+      const [after, before] = await Promise.all([content(), live && getConfig(live, stop)]);
       return { before: before?.content ?? "", after, type: before?.type ?? "text" };
     };
     const isSame = live !== undefined && live.md5 === md5(await content());
@@ -116,28 +123,32 @@ async function planned(file: File, signal: AbortSignal): Promise<Planned[]> {
   return plans.toSorted((a, b) => ORDER.indexOf(a.mark) - ORDER.indexOf(b.mark));
 }
 
-function Plan({ all, file, isReplacing }: { all: Planned[]; file: File; isReplacing: boolean }): JSX.Element {
+function Plan({ all, file, isReplacing }: { all: PlannedChange[]; file: File; isReplacing: boolean }): JSX.Element {
   const n = all.filter((it) => it.mark === "isNew").length;
-  // Those that are the same are published anew, too.
+  // Overwriting also republishes identical configs.
   const replaced = isReplacing ? all.length - n : 0;
   return (
     <>
-      <p role="status">{say("importTells", { n, replaced, kept: all.length - n - replaced })}</p>
+      <p role="status">{t("importDetail", { n, replaced, kept: all.length - n - replaced })}</p>
       <div class="preview">
-        <Plans all={all} names={[namespace.value, file.name]} />
+        <PlannedChanges all={all} names={[namespace.value, file.name]} />
       </div>
     </>
   );
 }
 
 function Preview({ file, isReplacing }: { file: File; isReplacing: boolean }): JSX.Element {
-  const answer = useAnswer((signal) => planned(file, signal), [file]);
+  const query = useQuery((signal) => planImport(file, signal), [file]);
   return (
-    <Shown of={answer}>
+    <LoadState query={query}>
       {(all) =>
-        all.length === 0 ? <Told text={say("noArchive")} /> : <Plan all={all} file={file} isReplacing={isReplacing} />
+        all.length === 0 ? (
+          <EmptyState text={t("noArchive")} />
+        ) : (
+          <Plan all={all} file={file} isReplacing={isReplacing} />
+        )
       }
-    </Shown>
+    </LoadState>
   );
 }
 
@@ -147,19 +158,25 @@ export function Import({ onClose }: { onClose: () => void }): JSX.Element {
   const act = async () => {
     if (file === undefined) return;
     const { done, skipped } = await importArchive(namespace.peek(), file, isReplacing);
-    tell(say("imported", { n: done, kept: skipped }));
+    showToast(t("imported", { n: done, kept: skipped }));
   };
   return (
-    <Asked title={say("importInto", { name: namespace.value })} action={say("import")} isReady={file !== undefined} onDone={act} onClose={onClose}>
+    <FormDialog
+      title={t("importInto", { name: namespace.value })}
+      action={t("import")}
+      isReady={file !== undefined}
+      onDone={act}
+      onClose={onClose}
+    >
       <label class="field">
-        <span>{say("archive")}</span>
+        <span>{t("archive")}</span>
         <input type="file" accept=".zip" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
       </label>
       {file !== undefined && <Preview file={file} isReplacing={isReplacing} />}
       <label class="check">
         <input type="checkbox" checked={isReplacing} onChange={(event) => setReplacing(event.currentTarget.checked)} />
-        {say("replaceThere")}
+        {t("replaceThere")}
       </label>
-    </Asked>
+    </FormDialog>
   );
 }

@@ -1,96 +1,104 @@
-// What was written, by whom, and the way back; above it one's own drafts, which can go out together.
+// The Changes page: the user's drafts, and recent config changes with undo.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { read, undo } from "../../api/configs.ts";
-import { type Change, changes, record } from "../../api/history.ts";
-import { useAnswer, useBatches, useNews } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
-import { Asked } from "../../components/dialog.tsx";
-import { Told } from "../../components/field.tsx";
+import { getConfig, rollBack } from "../../api/configs.ts";
+import { type Change, listHistory, getHistoryRecord } from "../../api/history.ts";
+import { useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { EmptyState } from "../../components/field.tsx";
 import { Filters } from "../../components/filters.tsx";
-import { Shown, tell } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showToast } from "../../components/toast.tsx";
 import { hue } from "../../components/namespace_switcher.tsx";
 import { author } from "../../display_name.ts";
-import { asked, href, namespace, refine } from "../../router.ts";
-import { day, say, time } from "../../i18n.ts";
-import { Differences } from "./metadata_diff.tsx";
+import { queryParam, href, namespace, updateQuery } from "../../router.ts";
+import { formatDay, t, formatTime } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
 import { Drafts } from "./batch_publish.tsx";
 
-/** What undoing it does to what is live. */
-async function effect(of: Change, signal: AbortSignal) {
-  const [live, kept] = await Promise.all([read(of, signal), of.operation === "made" ? undefined : record(of, of.number, signal)]);
-  return { before: live, after: kept };
+/** Returns the live version and the version that undoing the change would restore. */
+async function loadUndoPreview(entry: Change, signal: AbortSignal) {
+  const [live, previous] = await Promise.all([
+    getConfig(entry, signal),
+    entry.operation === "made" ? undefined : getHistoryRecord(entry, entry.number, signal),
+  ]);
+  return { before: live, after: previous };
 }
 
 interface UndoProps {
-  of: Change;
-  /** How many others were changed by the same command. */
+  entry: Change;
+  /** Number of other configs changed in the same revision. */
   others: number;
   onClose: () => void;
 }
 
-function Undo({ of, others, onClose }: UndoProps): JSX.Element {
-  const [isWhole, setWhole] = useState(false);
+function Undo({ entry, others, onClose }: UndoProps): JSX.Element {
+  const [undoAll, setUndoAll] = useState(false);
   const act = async () => {
     try {
-      await undo(isWhole ? { revision: of.revision } : { history: of.number });
-      tell(say("undone"));
-    } catch (why) {
-      throw isConflict(why) ? new Error(say("writtenSince"), { cause: why }) : why;
+      await rollBack(undoAll ? { revision: entry.revision } : { history: entry.number });
+      showToast(t("undone"));
+    } catch (cause) {
+      throw isConflict(cause) ? new Error(t("writtenSince"), { cause }) : cause;
     }
   };
-  const answer = useAnswer((signal) => effect(of, signal), []);
+  const query = useQuery((signal) => loadUndoPreview(entry, signal), []);
   return (
-    <Asked title={say("undoQuestion", { name: of.id })} isWide action={say("undo")} onDone={act} onClose={onClose}>
-      <Shown of={answer}>
+    <FormDialog title={t("undoQuestion", { name: entry.id })} isWide action={t("undo")} onDone={act} onClose={onClose}>
+      <LoadState query={query}>
         {({ before, after }) => (
           <>
-            <Differences before={before} after={after} />
-            <Compared
-              names={[say("live"), say("afterUndo")]}
+            <MetadataDiff before={before} after={after} />
+            <DiffView
+              names={[t("live"), t("afterUndo")]}
               before={before?.content ?? ""}
               after={after?.content ?? ""}
               format={(before ?? after)?.type ?? "text"}
-              label={say("editorLabel", { name: of.id })}
+              label={t("editorLabel", { name: entry.id })}
             />
           </>
         )}
-      </Shown>
+      </LoadState>
       {others > 0 && (
         <label class="check">
-          <input type="checkbox" checked={isWhole} onChange={() => setWhole(!isWhole)} />
-          {say("undoOthers")}
+          <input type="checkbox" checked={undoAll} onChange={() => setUndoAll(!undoAll)} />
+          {t("undoOthers")}
         </label>
       )}
-    </Asked>
+    </FormDialog>
   );
 }
 
-function Line({ of, onUndo }: { of: Change; onUndo: () => void }): JSX.Element {
-  const { namespace: ns, group, id, number } = of;
+function Line({ entry, onUndo }: { entry: Change; onUndo: () => void }): JSX.Element {
+  const { namespace: ns, group, id, number } = entry;
   return (
     <tr>
-      <td class="soft">{time(of.time)}</td>
+      <td class="soft">{formatTime(entry.time)}</td>
       <td class="grows">
-        <a class="named" href={href("config", { ns, group, id, tab: "history", v: String(number) })} style={{ "--hue": hue(ns) }}>
+        <a
+          class="named"
+          href={href("config", { ns, group, id, tab: "history", v: String(number) })}
+          style={{ "--hue": hue(ns) }}
+        >
           <span class="swatch" title={ns} />
           <span class="mono">{id}</span>
         </a>
         <span class="soft"> {group}</span>
       </td>
       <td>
-        {say(of.operation)}
-        {of.isGray && <span class="mark">{say("gray")}</span>}
-        {of.cause !== "" && <span class="mark">{say(`by_${of.cause}`)}</span>}
+        {t(entry.operation)}
+        {entry.isGray && <span class="mark">{t("gray")}</span>}
+        {entry.cause !== "" && <span class="mark">{t(`by_${entry.cause}`)}</span>}
       </td>
-      <td title={of.user}>{author(of)}</td>
+      <td title={entry.user}>{author(entry)}</td>
       <td class="acts">
-        {!of.isGray && (
+        {!entry.isGray && (
           <button type="button" class="quiet" onClick={onUndo}>
-            {say("undo")}
+            {t("undo")}
           </button>
         )}
       </td>
@@ -98,23 +106,27 @@ function Line({ of, onUndo }: { of: Change; onUndo: () => void }): JSX.Element {
   );
 }
 
-const holding = (text: string): string | undefined => (text === "" ? undefined : `*${text}*`);
+const containsPattern = (text: string): string | undefined => (text === "" ? undefined : `*${text}*`);
 
 export function ChangesPage(): JSX.Element {
   const [undone, setUndone] = useState<Change | undefined>(undefined);
-  const isEverywhere = asked("all") !== "";
-  const isRemoved = asked("removed") !== "";
-  const filter = { namespace: isEverywhere ? undefined : namespace.value, id: holding(asked("q")), isRemoved };
-  const list = useBatches(
-    (after, signal) => changes(filter, after, signal),
+  const isEverywhere = queryParam("all") !== "";
+  const isRemoved = queryParam("removed") !== "";
+  const filter = {
+    namespace: isEverywhere ? undefined : namespace.value,
+    id: containsPattern(queryParam("q")),
+    isRemoved,
+  };
+  const list = usePagedQuery(
+    (after, signal) => listHistory(filter, after, signal),
     (it) => it.number,
     [JSON.stringify(filter)],
   );
-  useNews(list.again, ({ configs, again }) => configs.length > 0 || again.includes("configs"));
+  useServerEvents(list.refetch, ({ configs, again }) => configs.length > 0 || again.includes("configs"));
   const others = list.data?.filter((it) => it.revision === undone?.revision && it !== undone).length ?? 0;
   const toggle = (name: string, isOn: boolean, text: string) => (
     <label class="check">
-      <input type="checkbox" checked={isOn} onChange={() => refine({ [name]: isOn ? "" : "1" })} />
+      <input type="checkbox" checked={isOn} onChange={() => updateQuery({ [name]: isOn ? "" : "1" })} />
       {text}
     </label>
   );
@@ -122,37 +134,37 @@ export function ChangesPage(): JSX.Element {
     <section class="sheet changes">
       <Drafts />
       <header>
-        <h1>{say("changes")}</h1>
+        <h1>{t("changes")}</h1>
       </header>
       <div class="bar">
-        <Filters fields={[{ name: "q", label: say("dataId") }]} />
-        {toggle("all", isEverywhere, say("allNamespaces"))}
-        {toggle("removed", isRemoved, say("onlyRemoved"))}
+        <Filters fields={[{ name: "q", label: t("dataId") }]} />
+        {toggle("all", isEverywhere, t("allNamespaces"))}
+        {toggle("removed", isRemoved, t("onlyRemoved"))}
       </div>
-      <Shown of={list}>
+      <LoadState query={list}>
         {(all) => {
-          if (all.length === 0) return <Told text={say("noHistory")} />;
-          const days = Map.groupBy(all, (it) => day(it.time));
+          if (all.length === 0) return <EmptyState text={t("noHistory")} />;
+          const days = Map.groupBy(all, (it) => formatDay(it.time));
           return [...days].map(([name, ofDay]) => (
             <div key={name} class="day">
               <h2>{name}</h2>
               <table>
                 <tbody>
                   {ofDay.map((it) => (
-                    <Line key={it.number} of={it} onUndo={() => setUndone(it)} />
+                    <Line key={it.number} entry={it} onUndo={() => setUndone(it)} />
                   ))}
                 </tbody>
               </table>
             </div>
           ));
         }}
-      </Shown>
+      </LoadState>
       {list.more !== undefined && (
         <button type="button" class="button" disabled={list.isLoading} onClick={list.more}>
-          {say("older")}
+          {t("older")}
         </button>
       )}
-      {undone !== undefined && <Undo of={undone} others={others} onClose={() => setUndone(undefined)} />}
+      {undone !== undefined && <Undo entry={undone} others={others} onClose={() => setUndone(undefined)} />}
     </section>
   );
 }

@@ -1,39 +1,39 @@
-// Who listens to a configuration, and whether they have what is live.
+// A config's listeners, and whether each has the live version.
 
 import type { JSX } from "preact";
 
-import { type Config, type Key, type Listener, type Listeners, listeners } from "../../api/configs.ts";
-import { gray } from "../../api/gray.ts";
-import { isOf, useAnswer, useEvery, useNews } from "../../hooks/query.ts";
-import { Told } from "../../components/field.tsx";
-import { Shown } from "../../components/load_state.tsx";
-import { say } from "../../i18n.ts";
+import { type Config, type ConfigKey, type Listener, type Listeners, getListeners } from "../../api/configs.ts";
+import { getGrayRelease } from "../../api/gray.ts";
+import { isEventFor, useQuery, usePolling, useServerEvents } from "../../hooks/query.ts";
+import { EmptyState } from "../../components/field.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { t } from "../../i18n.ts";
 
-const EVERY_MS = 3000;
-/** Named where clients are counted; the others are in their list. */
-const NAMED = 8;
+const POLL_INTERVAL_MS = 3000;
+/** Maximum number of clients named in the summary before a publish. */
+const MAX_NAMED_CLIENTS = 8;
 
-/** Those that are given what is live, without those that have a gray release. */
-export function without(released: string[], { items, total, current, ...found }: Listeners): Listeners {
-  const others = items.filter((it) => !released.includes(it.address));
-  const gone = items.filter((it) => released.includes(it.address));
-  const have = gone.filter((it) => it.isCurrent).length;
-  return { ...found, total: total - gone.length, current: current - have, items: others };
+/** Removes the clients targeted by a gray release from the list and its counts. */
+export function excludeGrayClients(grayClients: string[], { items, total, current, ...found }: Listeners): Listeners {
+  const others = items.filter((it) => !grayClients.includes(it.address));
+  const removed = items.filter((it) => grayClients.includes(it.address));
+  const have = removed.filter((it) => it.isCurrent).length;
+  return { ...found, total: total - removed.length, current: current - have, items: others };
 }
 
-/** Who would be told of a publish for all. */
-export async function addressees(of: Key, signal: AbortSignal): Promise<Listeners> {
-  const [found, release] = await Promise.all([listeners(of, signal), gray(of, signal)]);
-  return without(release?.clients ?? [], found);
+/** Returns the listeners that a regular publish would notify. */
+export async function getAffectedListeners(configKey: ConfigKey, signal: AbortSignal): Promise<Listeners> {
+  const [found, release] = await Promise.all([getListeners(configKey, signal), getGrayRelease(configKey, signal)]);
+  return excludeGrayClients(release?.clients ?? [], found);
 }
 
-/** Who is told of a publish. */
-export function WillTell({ of: { total, items } }: { of: Listeners }): JSX.Element {
+/** A summary of the clients that a publish will notify. */
+export function AffectedClients({ listeners: { total, items } }: { listeners: Listeners }): JSX.Element {
   const names = [...new Set(items.map(({ address, app }) => (app === "" ? address : `${address} (${app})`)))];
-  const first = names.slice(0, NAMED);
+  const first = names.slice(0, MAX_NAMED_CLIENTS);
   return (
     <p>
-      {say("willTell", { n: total })}
+      {t("clientsToNotify", { n: total })}
       {names.length > 0 && (
         <span title={names.join("\n")}>
           {` (${first.join(", ")}`}
@@ -44,56 +44,62 @@ export function WillTell({ of: { total, items } }: { of: Listeners }): JSX.Eleme
   );
 }
 
-export function Clients({ of, live }: { of: Key; live: Config }): JSX.Element {
-  const answer = useAnswer((signal) => listeners(of, signal), [live.md5]);
-  useEvery(EVERY_MS, answer);
-  const release = useAnswer(async (signal) => (await gray(of, signal))?.clients ?? [], [live.md5]);
-  useNews(release.again, ({ configs, again }) => again.includes("configs") || configs.some((it) => isOf(it, of)));
-  // These have what is meant for them, and that is not live.
-  const isReleased = (it: Listener) => it.isCurrent && release.data?.includes(it.address) === true;
-  const stateOf = (it: Listener) => (isReleased(it) ? "gray" : it.isCurrent ? "current" : "outdated");
+export function Clients({ configKey, live }: { configKey: ConfigKey; live: Config }): JSX.Element {
+  const query = useQuery((signal) => getListeners(configKey, signal), [live.md5]);
+  usePolling(POLL_INTERVAL_MS, query);
+  const release = useQuery(async (signal) => (await getGrayRelease(configKey, signal))?.clients ?? [], [live.md5]);
+  useServerEvents(
+    release.refetch,
+    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
+  );
+  // These clients are up to date, but with the gray release rather than the live version.
+  const hasGrayRelease = (it: Listener) => it.isCurrent && release.data?.includes(it.address) === true;
+  const stateOf = (it: Listener) => (hasGrayRelease(it) ? "gray" : it.isCurrent ? "current" : "outdated");
   return (
-    <Shown of={answer}>
+    <LoadState query={query}>
       {({ total, current, silentNodes, items }) => (
         <div class="sheet">
-          {silentNodes > 0 && <p class="warning">{say("silentNodes", { n: silentNodes })}</p>}
+          {silentNodes > 0 && <p class="warning">{t("silentNodes", { n: silentNodes })}</p>}
           {total === 0 ? (
-            <Told text={say("noListeners")} />
+            <EmptyState text={t("noListeners")} />
           ) : (
             <>
               <p class="soft">
-                {say("currentOf", { n: current - items.filter(isReleased).length, all: total })}
-                {total > items.length && ` ${say("firstOnes", { n: items.length })}`}
+                {t("currentOf", { n: current - items.filter(hasGrayRelease).length, all: total })}
+                {total > items.length && ` ${t("firstOnes", { n: items.length })}`}
               </p>
               <table>
                 <thead>
                   <tr>
                     {(["address", "state", "application", "protocol", "node"] as const).map((it) => (
-                      <th key={it}>{say(it)}</th>
+                      <th key={it}>{t(it)}</th>
                     ))}
                   </tr>
                 </thead>
                 <tbody>
-                  {[...Map.groupBy(items, (it) => JSON.stringify(it))].map(([key, [it, ...same]]) => it && (
-                    <tr key={key}>
-                      <td class="mono">
-                        {it.address}
-                        {same.length > 0 && <span class="mark">× {same.length + 1}</span>}
-                      </td>
-                      <td>
-                        <span class={it.isCurrent ? "dot good" : "dot warn"}>{say(stateOf(it))}</span>
-                      </td>
-                      <td>{it.app}</td>
-                      <td class="soft">{it.protocol}</td>
-                      <td class="mono soft">{it.node}</td>
-                    </tr>
-                  ))}
+                  {[...Map.groupBy(items, (it) => JSON.stringify(it))].map(
+                    ([key, [it, ...same]]) =>
+                      it && (
+                        <tr key={key}>
+                          <td class="mono">
+                            {it.address}
+                            {same.length > 0 && <span class="mark">× {same.length + 1}</span>}
+                          </td>
+                          <td>
+                            <span class={it.isCurrent ? "dot good" : "dot warn"}>{t(stateOf(it))}</span>
+                          </td>
+                          <td>{it.app}</td>
+                          <td class="soft">{it.protocol}</td>
+                          <td class="mono soft">{it.node}</td>
+                        </tr>
+                      ),
+                  )}
                 </tbody>
               </table>
             </>
           )}
         </div>
       )}
-    </Shown>
+    </LoadState>
   );
 }

@@ -1,72 +1,78 @@
-// How the configurations of two namespaces differ, and the way to copy them from one to the other.
+// Compares the configs of two namespaces and copies them from one to the other.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { change, findAll, MOST, read, type Row } from "../../api/configs.ts";
-import { useAnswer } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
-import { Told } from "../../components/field.tsx";
+import { applyChanges, findAllConfigs, MAX_PAGE_SIZE, getConfig, type ConfigSummary } from "../../api/configs.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { EmptyState } from "../../components/field.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { Pick } from "../../components/virtual_table.tsx";
-import { Shown } from "../../components/load_state.tsx";
-import { known, titleOf } from "../../components/namespace_switcher.tsx";
-import { nameOf, picked } from "../../selection.ts";
-import { asked, go, href, namespace, refine } from "../../router.ts";
-import { say } from "../../i18n.ts";
-import { DRAWN, type Planned, Plans } from "./import_preview.tsx";
-import { tellUndoable } from "./bulk_actions.tsx";
+import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { cachedNamespaces, titleOf } from "../../components/namespace_switcher.tsx";
+import { qualifiedName, selection } from "../../selection.ts";
+import { queryParam, navigate, href, namespace, updateQuery } from "../../router.ts";
+import { t } from "../../i18n.ts";
+import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./import_preview.tsx";
+import { showUndoToast } from "./bulk_actions.tsx";
 
-interface Differing extends Planned {
-  /** `undefined` where it is only in the other namespace. */
-  from: Row | undefined;
-  to: Row | undefined;
+interface Differing extends PlannedChange {
+  /** `undefined` if the config exists only in the target namespace. */
+  from: ConfigSummary | undefined;
+  to: ConfigSummary | undefined;
 }
 
 const COMPARED = ["md5", "type", "description", "tags", "application"] as const;
 
-/** What is not the same in both, by name. */
-async function differences(from: string, to: string, only: Map<string, Row> | undefined, signal: AbortSignal) {
-  const lists = await Promise.all([from, to].map((ns) => findAll({ namespace: ns }, signal)));
-  const [here, there] = lists.map((rows) => new Map(rows.map((row) => [nameOf(row), row])));
+/** Returns the configs that differ between the namespaces, sorted by name. */
+async function differences(
+  from: string,
+  to: string,
+  only: Map<string, ConfigSummary> | undefined,
+  signal: AbortSignal,
+) {
+  const lists = await Promise.all([from, to].map((ns) => findAllConfigs({ namespace: ns }, signal)));
+  const [source, target] = lists.map((rows) => new Map(rows.map((row) => [qualifiedName(row), row])));
   const found: Differing[] = [];
-  for (const name of new Set([...(here?.keys() ?? []), ...(only === undefined ? (there?.keys() ?? []) : [])])) {
-    const [one, other] = [here?.get(name), there?.get(name)];
+  for (const name of new Set([...(source?.keys() ?? []), ...(only === undefined ? (target?.keys() ?? []) : [])])) {
+    const [one, other] = [source?.get(name), target?.get(name)];
     const row = one ?? other;
-    if (row === undefined || COMPARED.every((part) => one?.[part] === other?.[part]) || only?.has(name) === false) continue;
-    const texts: Planned["texts"] = async (stop) => {
-      const [after, before] = await Promise.all([one && read(one, stop), other && read(other, stop)]);
+    if (row === undefined || COMPARED.every((part) => one?.[part] === other?.[part]) || only?.has(name) === false)
+      continue;
+    const texts: PlannedChange["texts"] = async (stop) => {
+      const [after, before] = await Promise.all([one && getConfig(one, stop), other && getConfig(other, stop)]);
       return { before: before?.content ?? "", after: after?.content ?? "", type: row.type, versions: [before, after] };
     };
     const mark = one === undefined ? "onlyThere" : other === undefined ? "isNew" : "differs";
     found.push({ group: row.group, id: row.id, mark, texts, from: one, to: other });
   }
-  return found.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));
 }
 
-const AT_ONCE = 8;
+const READ_CONCURRENCY = 8;
 
-/** All or none, over what was shown and nothing else. */
+/** Copies the configs atomically. Fails if a source or target content has changed since the comparison. */
 async function copy(all: Differing[], to: string): Promise<number> {
-  const parts: Parameters<typeof change>[0] = [];
-  for (let at = 0; at < all.length; at += AT_ONCE) {
+  const parts: Parameters<typeof applyChanges>[0] = [];
+  for (let index = 0; index < all.length; index += READ_CONCURRENCY) {
     const some = await Promise.all(
-      all.slice(at, at + AT_ONCE).map(async ({ from, to: live }) => {
-        const wanted = from && (await read(from));
-        if (wanted === undefined || wanted.md5 !== from?.md5) throw new Error(say("changedMeanwhile"));
-        return { key: { ...wanted, namespace: to }, live, wanted };
+      all.slice(index, index + READ_CONCURRENCY).map(async ({ from, to: live }) => {
+        const desired = from && (await getConfig(from));
+        if (desired === undefined || desired.md5 !== from?.md5) throw new Error(t("changedMeanwhile"));
+        return { key: { ...desired, namespace: to }, live, wanted: desired };
       }),
     );
     parts.push(...some);
   }
-  return change(parts);
+  return applyChanges(parts);
 }
 
-function Chooser({ label, value, onChange }: { label: string; value: string; onChange: (id: string) => void }) {
+function NamespaceSelect({ label, value, onChange }: { label: string; value: string; onChange: (id: string) => void }) {
   return (
     <select aria-label={label} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
-      {known.value.map((it) => (
+      {cachedNamespaces.value.map((it) => (
         <option key={it.id} value={it.id}>
           {titleOf(it)}
         </option>
@@ -84,97 +90,110 @@ interface ListProps {
 
 function List({ all, to, isPicked, onDone }: ListProps): JSX.Element {
   const copied = all.filter((it) => it.from !== undefined);
-  const [chosen, setChosen] = useState(() => new Set(isPicked ? copied.map(nameOf) : []));
-  const [isAsking, setAsking] = useState(false);
-  const wanted = copied.filter((it) => chosen.has(nameOf(it)));
+  const [chosen, setChosen] = useState(() => new Set(isPicked ? copied.map(qualifiedName) : []));
+  const [isConfirming, setConfirming] = useState(false);
+  const desired = copied.filter((it) => chosen.has(qualifiedName(it)));
   const toggle = (name: string) => {
     const next = new Set(chosen);
     if (!next.delete(name)) next.add(name);
     setChosen(next);
   };
-  const hasAll = wanted.length === copied.length;
+  const hasAll = desired.length === copied.length;
   const act = async () => {
     try {
-      const revision = await copy(wanted, to);
-      tellUndoable(say("copied", { n: wanted.length, name: to }), revision);
+      const revision = await copy(desired, to);
+      showUndoToast(t("copied", { n: desired.length, name: to }), revision);
       onDone();
-    } catch (why) {
-      throw isConflict(why) ? new Error(say("changedMeanwhile"), { cause: why }) : why;
+    } catch (cause) {
+      throw isConflict(cause) ? new Error(t("changedMeanwhile"), { cause }) : cause;
     }
   };
-  const replaced = wanted.filter((it) => it.to !== undefined).length;
+  const replaced = desired.filter((it) => it.to !== undefined).length;
   return (
     <>
       <div class="bar">
         <label class="check">
-          <Pick name={say("pickAll")} isPicked={hasAll && wanted.length > 0} onToggle={() => setChosen(new Set(hasAll ? [] : copied.map(nameOf)))} />
-          <span>{say("differing", { n: all.length })}</span>
+          <RowCheckbox
+            name={t("pickAll")}
+            isPicked={hasAll && desired.length > 0}
+            onToggle={() => setChosen(new Set(hasAll ? [] : copied.map(qualifiedName)))}
+          />
+          <span>{t("differing", { n: all.length })}</span>
         </label>
-        {all.length > DRAWN && <span class="soft">{say("firstOnes", { n: DRAWN })}</span>}
+        {all.length > MAX_RENDERED_ROWS && <span class="soft">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
         <button
           type="button"
           class="button main"
-          disabled={wanted.length === 0 || wanted.length > MOST}
-          onClick={() => setAsking(true)}
+          disabled={desired.length === 0 || desired.length > MAX_PAGE_SIZE}
+          onClick={() => setConfirming(true)}
         >
-          {wanted.length === 0 ? say("copy") : say("copyMany", { n: wanted.length, name: to })}
+          {desired.length === 0 ? t("copy") : t("copyMany", { n: desired.length, name: to })}
         </button>
       </div>
-      <Plans
+      <PlannedChanges
         all={all}
         names={[to, namespace.value]}
         picking={{
           canPick: (it) => it.from !== undefined,
-          has: (it) => chosen.has(nameOf(it)),
-          toggle: (it) => toggle(nameOf(it)),
+          has: (it) => chosen.has(qualifiedName(it)),
+          toggle: (it) => toggle(qualifiedName(it)),
         }}
       />
-      {isAsking && (
-        <Asked title={say("copyMany", { n: wanted.length, name: to })} action={say("copy")} onDone={act} onClose={() => setAsking(false)}>
-          <p>{say("copyTells", { n: wanted.length - replaced, replaced })}</p>
-        </Asked>
+      {isConfirming && (
+        <FormDialog
+          title={t("copyMany", { n: desired.length, name: to })}
+          action={t("copy")}
+          onDone={act}
+          onClose={() => setConfirming(false)}
+        >
+          <p>{t("copyDetail", { n: desired.length - replaced, replaced })}</p>
+        </FormDialog>
       )}
     </>
   );
 }
 
 export function ComparePage(): JSX.Element {
-  const [from, to] = [namespace.value, asked("with")];
-  const rows = asked("only") === "picked" && picked.value.namespace === from ? picked.value.rows : undefined;
-  const answer = useAnswer((signal) => differences(from, to, rows, signal), [from, to, rows]);
+  const [from, to] = [namespace.value, queryParam("with")];
+  const rows = queryParam("only") === "picked" && selection.value.namespace === from ? selection.value.rows : undefined;
+  const query = useQuery((signal) => differences(from, to, rows, signal), [from, to, rows]);
   return (
     <section class="sheet compare">
       <header>
-        <h1>{say("compare")}</h1>
+        <h1>{t("compare")}</h1>
         <div class="pair">
-          <Chooser label={say("copyFrom")} value={from} onChange={(ns) => go(href("compare", { ns, with: to }))} />
+          <NamespaceSelect
+            label={t("copyFrom")}
+            value={from}
+            onChange={(ns) => navigate(href("compare", { ns, with: to }))}
+          />
           <Icon name="right" />
-          <Chooser label={say("copyInto")} value={to} onChange={(it) => refine({ with: it })} />
-          <button type="button" class="button" onClick={() => go(href("compare", { ns: to, with: from }))}>
-            {say("swap")}
+          <NamespaceSelect label={t("copyInto")} value={to} onChange={(it) => updateQuery({ with: it })} />
+          <button type="button" class="button" onClick={() => navigate(href("compare", { ns: to, with: from }))}>
+            {t("swap")}
           </button>
         </div>
       </header>
       {rows !== undefined && (
         <p class="soft">
-          {say("onlyPicked", { n: rows.size })}{" "}
-          <button type="button" class="link" onClick={() => refine({ only: "" })}>
-            {say("compareAll")}
+          {t("onlyPicked", { n: rows.size })}{" "}
+          <button type="button" class="link" onClick={() => updateQuery({ only: "" })}>
+            {t("compareAll")}
           </button>
         </p>
       )}
       {to === "" || to === from ? (
-        <Told text={say("chooseOther")} />
+        <EmptyState text={t("chooseOther")} />
       ) : (
-        <Shown of={answer}>
+        <LoadState query={query}>
           {(all) =>
             all.length === 0 ? (
-              <Told text={say("noDifference")} />
+              <EmptyState text={t("noDifference")} />
             ) : (
-              <List key={`${from} ${to}`} all={all} to={to} isPicked={rows !== undefined} onDone={answer.again} />
+              <List key={`${from} ${to}`} all={all} to={to} isPicked={rows !== undefined} onDone={query.refetch} />
             )
           }
-        </Shown>
+        </LoadState>
       )}
     </section>
   );

@@ -1,20 +1,20 @@
-// A configuration that is not there yet.
+// The page that creates a config.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { isConflict, textOf } from "../../api/client.ts";
-import { change as write, FORMATS } from "../../api/configs.ts";
-import { lacks } from "../../api/forbidden.ts";
+import { isConflict, errorMessage } from "../../api/client.ts";
+import { applyChanges as write, FORMATS } from "../../api/configs.ts";
+import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { type Draft, draftKey, drafts, newDraftKey, setDraft } from "../../drafts.ts";
-import { Edited } from "../../components/code.tsx";
-import { Choice, Field } from "../../components/field.tsx";
-import { tell } from "../../components/load_state.tsx";
-import { asked, DEFAULT_GROUP, go, href, namespace, refine } from "../../router.ts";
-import { say } from "../../i18n.ts";
-import { Discard } from "./discard.tsx";
-import { heard } from "./publish_review.tsx";
-import { useRights } from "../access/permissions.tsx";
+import { CodeEditor } from "../../components/code.tsx";
+import { SelectField, Field } from "../../components/field.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { queryParam, DEFAULT_GROUP, navigate, href, namespace, updateQuery } from "../../router.ts";
+import { t } from "../../i18n.ts";
+import { DiscardDialog } from "./discard.tsx";
+import { waitForEditor } from "./publish_review.tsx";
+import { usePermissions } from "../access/permissions.tsx";
 
 const EMPTY: Draft = {
   content: "",
@@ -26,53 +26,56 @@ const EMPTY: Draft = {
   others: { use: "", effect: "", schema: "" },
   base: "",
 };
-const ENDS: Record<string, string> = { yml: "yaml", txt: "text", htm: "html" };
+const FORMAT_BY_EXTENSION: Record<string, string> = { yml: "yaml", txt: "text", htm: "html" };
 
-/** The format that a name ends with. */
+/** Infers the format from the data ID's extension. */
 function formatOf(id: string): string | undefined {
   const end = id.slice(id.lastIndexOf(".") + 1).toLowerCase();
-  return FORMATS.find((known) => known === (ENDS[end] ?? end));
+  return FORMATS.find((candidate) => candidate === (FORMAT_BY_EXTENSION[end] ?? end));
 }
 
-/** The draft that the address names, where it is still there; else that of a new one of this name. */
-function draftAsked(): string {
-  const named = draftKey(namespace.value, "", asked("draft"));
-  const isThere = asked("draft") !== "" && named in drafts.peek();
-  return isThere ? named : newDraftKey(namespace.value, asked("group") || DEFAULT_GROUP, asked("id"));
+/**
+ * Returns the draft key named in the URL if that draft exists, or otherwise the key for the URL's group and data ID.
+ */
+function draftKeyFromUrl(): string {
+  const named = draftKey(namespace.value, "", queryParam("draft"));
+  const exists = queryParam("draft") !== "" && named in drafts.peek();
+  return exists ? named : newDraftKey(namespace.value, queryParam("group") || DEFAULT_GROUP, queryParam("id"));
 }
 
-export function NewPage(): JSX.Element {
-  const id = asked("id");
-  const [draft] = useState(draftAsked);
+export function CreateConfigPage(): JSX.Element {
+  const id = queryParam("id");
+  const [draft] = useState(draftKeyFromUrl);
   const begun = drafts.peek()[draft]?.to;
-  const [group, setGroup] = useState(begun?.group ?? (asked("group") || DEFAULT_GROUP));
+  const [group, setGroup] = useState(begun?.group ?? (queryParam("group") || DEFAULT_GROUP));
   useEffect(() => {
-    if (begun !== undefined) refine(begun);
+    if (begun !== undefined) updateQuery(begun);
   }, []);
   const [error, setError] = useState("");
-  const [isThere, setThere] = useState(false);
+  const [exists, setExists] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
-  const rights = useRights();
-  const mayWrite = rights.data === undefined || rights.data.namespaces[namespace.value]?.includes("w") !== false;
+  const permissions = usePermissions();
+  const mayWrite =
+    permissions.data === undefined || permissions.data.namespaces[namespace.value]?.includes("w") !== false;
   const shown = drafts.value[draft] ?? EMPTY;
   const change = (part: Partial<Draft>) =>
     setDraft(draft, { ...(drafts.peek()[draft] ?? EMPTY), to: { group: group.trim(), id }, ...part });
-  const name = (typed: string) => {
+  const changeDataId = (typed: string) => {
     const to = { group: group.trim(), id: typed.trim() };
-    refine(to);
+    updateQuery(to);
     const type = formatOf(to.id);
     change(type === undefined ? { to } : { to, type });
   };
-  const place = (typed: string) => {
+  const changeGroup = (typed: string) => {
     const to = { group: typed.trim(), id };
     setGroup(typed);
-    refine(to);
+    updateQuery(to);
     change({ to });
   };
   const key = { namespace: namespace.value, group: group.trim(), id };
   useEffect(() => {
-    // The browser would save the page. It is no publish either, of what nobody has looked at.
+    // Suppress the browser's Save Page. Ctrl+S must not publish, because this page has no review step.
     const save = (event: KeyboardEvent) => {
       if (event.key.toLowerCase() === "s" && (event.ctrlKey || event.metaKey)) event.preventDefault();
     };
@@ -81,7 +84,7 @@ export function NewPage(): JSX.Element {
   }, []);
   const leave = () => {
     setDraft(draft, undefined);
-    go(href("configs"));
+    navigate(href("configs"));
   };
   const cancel = () => {
     const { content, description, tags } = drafts.peek()[draft] ?? EMPTY;
@@ -90,22 +93,22 @@ export function NewPage(): JSX.Element {
   };
   const submit = async (event: Event) => {
     event.preventDefault();
-    // Enter in a field is no publish either.
+    // Pressing Enter in a text field must not publish.
     if (document.activeElement instanceof HTMLInputElement) return;
     setBusy(true);
     setError("");
-    setThere(false);
+    setExists(false);
     try {
-      await heard();
+      await waitForEditor();
       const sent = drafts.peek()[draft];
       await write([{ key, live: undefined, wanted: sent ?? EMPTY }]);
-      // What was typed since stays.
+      // Keep the draft if the user edited it during the request.
       if (drafts.peek()[draft] === sent) setDraft(draft, undefined);
-      go(href("config", { group: key.group, id }));
-      tell(say("published"));
-    } catch (why) {
-      setThere(isConflict(why));
-      setError(isConflict(why) ? say("exists") : textOf(why));
+      navigate(href("config", { group: key.group, id }));
+      showToast(t("published"));
+    } catch (cause) {
+      setExists(isConflict(cause));
+      setError(isConflict(cause) ? t("exists") : errorMessage(cause));
       setBusy(false);
     }
   };
@@ -114,39 +117,43 @@ export function NewPage(): JSX.Element {
       <form class="one" onSubmit={submit}>
         <header class="heading">
           <div class="title">
-            <h1>{say("newConfiguration")}</h1>
+            <h1>{t("newConfiguration")}</h1>
           </div>
           <div class="acts">
             <button type="button" class="button" onClick={cancel}>
-              {say("cancel")}
+              {t("cancel")}
             </button>
             <button type="submit" class="button main" disabled={isBusy || !mayWrite}>
-              {say("publish")}
+              {t("publish")}
             </button>
           </div>
         </header>
-        {!mayWrite && <p class="warning">{lacks("w", `${namespace.value}:*:*`)}</p>}
+        {!mayWrite && <p class="warning">{missingPermissionMessage("w", `${namespace.value}:*:*`)}</p>}
         {error !== "" && (
           <p class="warning" role="alert">
-            {error} {isThere && <a href={href("config", { group: key.group, id })}>{say("openIt")}</a>}
+            {error} {exists && <a href={href("config", { group: key.group, id })}>{t("openIt")}</a>}
           </p>
         )}
         <div class="facts">
-          <Field label={say("dataId")} value={id} onInput={name} isRequired isFirst />
-          <Field label={say("group")} value={group} onInput={place} isRequired />
-          <Choice label={say("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
-          <Field label={say("description")} value={shown.description} onInput={(description) => change({ description })} />
-          <Field label={say("tags")} value={shown.tags} onInput={(tags) => change({ tags })} hint={say("tagsHint")} />
+          <Field label={t("dataId")} value={id} onInput={changeDataId} isRequired isFirst />
+          <Field label={t("group")} value={group} onInput={changeGroup} isRequired />
+          <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
+          <Field
+            label={t("description")}
+            value={shown.description}
+            onInput={(description) => change({ description })}
+          />
+          <Field label={t("tags")} value={shown.tags} onInput={(tags) => change({ tags })} hint={t("tagsHint")} />
         </div>
-        <Edited
+        <CodeEditor
           text={shown.content}
           now={() => (drafts.peek()[draft] ?? EMPTY).content}
           format={shown.type}
-          label={say("content")}
+          label={t("content")}
           onChange={(content) => change({ content })}
         />
       </form>
-      {isDiscarding && <Discard onDone={leave} onClose={() => setDiscarding(false)} />}
+      {isDiscarding && <DiscardDialog onDone={leave} onClose={() => setDiscarding(false)} />}
     </>
   );
 }

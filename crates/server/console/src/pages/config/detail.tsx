@@ -1,72 +1,80 @@
-// One configuration: its content with a draft over it, its history and its clients.
+// The config detail page, with content, history and clients tabs.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
-import { change as write, type Config, FORMATS, type Key, listeners, read } from "../../api/configs.ts";
-import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../../drafts.ts";
-import { isOf, useAnswer, useNews } from "../../hooks/query.ts";
-import { Edited } from "../../components/code.tsx";
-import { Asked } from "../../components/dialog.tsx";
-import { Choice, Field, Told } from "../../components/field.tsx";
+import {
+  applyChanges as write,
+  type Config,
+  FORMATS,
+  type ConfigKey,
+  getListeners,
+  getConfig,
+} from "../../api/configs.ts";
+import { withChangedFields, type Draft, draftKey, draftOf, drafts, rebaseDraft, setDraft } from "../../drafts.ts";
+import { isEventFor, useQuery, useServerEvents } from "../../hooks/query.ts";
+import { CodeEditor } from "../../components/code.tsx";
+import { FormDialog } from "../../components/dialog.tsx";
+import { SelectField, Field, EmptyState } from "../../components/field.tsx";
 import { Heading } from "../../components/heading.tsx";
-import { Shown, tell } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showToast } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
-import { asked, back, go, href, page, refine } from "../../router.ts";
-import { ago, date, say } from "../../i18n.ts";
-import { Clients, WillTell } from "./clients.tsx";
-import { Discard } from "./discard.tsx";
-import { Release } from "./gray.tsx";
+import { queryParam, listHref, navigate, href, page, updateQuery } from "../../router.ts";
+import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
+import { Clients, AffectedClients } from "./clients.tsx";
+import { DiscardDialog } from "./discard.tsx";
+import { GrayReleaseBanner } from "./gray.tsx";
 import { History } from "./history.tsx";
 import { Review } from "./publish_review.tsx";
-import { useRights } from "../access/permissions.tsx";
+import { usePermissions } from "../access/permissions.tsx";
 
 interface ContentProps {
-  of: Key;
-  /** `undefined` where it was deleted under a draft. */
+  configKey: ConfigKey;
+  /** `undefined` if the config was deleted while a draft exists. */
   live: Config | undefined;
   mayWrite: boolean;
 }
 
-function Content({ of, live, mayWrite }: ContentProps): JSX.Element | null {
-  const key = draftKey(of.namespace, of.group, of.id);
+function Content({ configKey, live, mayWrite }: ContentProps): JSX.Element | null {
+  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
   const now = () => {
     const draft = drafts.value[key] ?? (live && draftOf(live));
-    return draft && over(live, draft);
+    return draft && rebaseDraft(live, draft);
   };
   const shown = now();
   if (shown === undefined) return null;
   const change = (part: Partial<Draft>) => {
-    const draft = compared({ ...(now() ?? shown), ...part }, live);
+    const draft = withChangedFields({ ...(now() ?? shown), ...part }, live);
     setDraft(key, draft.changed?.length === 0 ? undefined : draft);
   };
   return (
     <>
       {live === undefined && (
         <p class="warning" role="alert">
-          {say("conflictRemoved")}
+          {t("conflictRemoved")}
         </p>
       )}
       {mayWrite ? (
         <div class="facts">
-          <Choice label={say("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
+          <SelectField label={t("format")} value={shown.type} values={FORMATS} onChange={(type) => change({ type })} />
           <Field
-            label={say("description")}
+            label={t("description")}
             value={shown.description}
             onInput={(description) => change({ description })}
           />
-          <Field label={say("tags")} value={shown.tags} onInput={(tags) => change({ tags })} />
+          <Field label={t("tags")} value={shown.tags} onInput={(tags) => change({ tags })} />
         </div>
       ) : (
-        <p class="warning">{say("mayOnlyRead")}</p>
+        <p class="warning">{t("mayOnlyRead")}</p>
       )}
-      <Edited
+      <CodeEditor
         text={shown.content}
         now={() => (now() ?? shown).content}
-        line={Number(asked("line")) || 1}
+        line={Number(queryParam("line")) || 1}
         format={shown.type}
-        label={say("editorLabel", { name: of.id })}
+        label={t("editorLabel", { name: configKey.id })}
         onChange={mayWrite ? (content) => change({ content }) : undefined}
       />
     </>
@@ -74,76 +82,82 @@ function Content({ of, live, mayWrite }: ContentProps): JSX.Element | null {
 }
 
 interface RemoveProps {
-  of: Key;
+  configKey: ConfigKey;
   live: Config;
   onOutdated: () => void;
   onClose: () => void;
 }
 
-function Remove({ of, live, onOutdated, onClose }: RemoveProps): JSX.Element {
-  // What was seen when it was asked, not what comes while one thinks.
-  const [seen] = useState(live.md5);
-  const told = useAnswer((signal) => listeners(of, signal), []);
+function Remove({ configKey, live, onOutdated, onClose }: RemoveProps): JSX.Element {
+  // Delete only the version that was live when the dialog opened.
+  const [expectedMd5] = useState(live.md5);
+  const listenersQuery = useQuery((signal) => getListeners(configKey, signal), []);
   const act = async () => {
     try {
-      await write([{ key: of, live: { md5: seen }, wanted: undefined }]);
-    } catch (why) {
-      if (!isConflict(why)) throw why;
+      await write([{ key: configKey, live: { md5: expectedMd5 }, wanted: undefined }]);
+    } catch (cause) {
+      if (!isConflict(cause)) throw cause;
       onOutdated();
-      throw new Error(say("notRemoved"), { cause: why });
+      throw new Error(t("notRemoved"), { cause });
     }
-    setDraft(draftKey(of.namespace, of.group, of.id), undefined);
-    go(back("configs"));
-    const history = href("config", { group: of.group, id: of.id, tab: "history" });
-    tell(say("removed", { name: of.id }), { text: say("seeHistory"), act: () => go(history) });
+    setDraft(draftKey(configKey.namespace, configKey.group, configKey.id), undefined);
+    navigate(listHref("configs"));
+    const history = href("config", { group: configKey.group, id: configKey.id, tab: "history" });
+    showToast(t("removed", { name: configKey.id }), { text: t("seeHistory"), act: () => navigate(history) });
   };
   return (
-    <Asked title={say("removeQuestion", { name: of.id })} action={say("remove")} isDangerous onDone={act} onClose={onClose}>
-      {told.data !== undefined && <WillTell of={told.data} />}
-      <p>{say("removeTells")}</p>
-    </Asked>
+    <FormDialog
+      title={t("removeQuestion", { name: configKey.id })}
+      action={t("remove")}
+      isDangerous
+      onDone={act}
+      onClose={onClose}
+    >
+      {listenersQuery.data !== undefined && <AffectedClients listeners={listenersQuery.data} />}
+      <p>{t("removeDetail")}</p>
+    </FormDialog>
   );
 }
 
-/** Begins a new one with all that this one has, beside those that are begun already. */
-function duplicate({ namespace, group }: Key, live: Config): void {
+/** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
+function duplicate({ namespace, group }: ConfigKey, live: Config): void {
   const draft = String(Date.now());
   setDraft(draftKey(namespace, "", draft), { ...draftOf(live), base: "", to: { group, id: "" } });
-  go(href("new", { draft }));
+  navigate(href("new", { draft }));
 }
 
 function Published({ live }: { live: Config }): JSX.Element {
-  const when = ago(live.modified);
+  const when = formatRelativeTime(live.modified);
   const who = author(live);
   return (
-    <span title={date(live.modified)}>
-      {who === "" ? say("publishedAt", { when }) : say("publishedBy", { when, who })}
+    <span title={formatDateTime(live.modified)}>
+      {who === "" ? t("publishedAt", { when }) : t("publishedBy", { when, who })}
     </span>
   );
 }
 
-/** Says that a draft waits for its author, who goes elsewhere. */
-function useReminder({ namespace, group, id }: Key, key: string): void {
+/** Reminds the user of an unpublished draft when they leave the page. */
+function useReminder({ namespace, group, id }: ConfigKey, key: string): void {
   const remind = () => {
-    // There it is in sight.
+    // The Changes page already lists the draft.
     if (!(key in drafts.peek()) || page.peek() === "changes") return;
-    const place = href("config", { ns: namespace, group, id });
-    tell(say("draftKept", { name: id }), { text: say("openIt"), act: () => go(place) });
+    const url = href("config", { ns: namespace, group, id });
+    showToast(t("draftKept", { name: id }), { text: t("openIt"), act: () => navigate(url) });
   };
   useEffect(() => remind, [key]);
 }
 
 const TABS = ["content", "history", "clients"] as const;
 
-export function ConfigPage({ of }: { of: Key }): JSX.Element {
-  const answer = useAnswer(async (signal) => ({ live: await read(of, signal) }), []);
+export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element {
+  const query = useQuery(async (signal) => ({ live: await getConfig(configKey, signal) }), []);
   const [isRemoving, setRemoving] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
-  const key = draftKey(of.namespace, of.group, of.id);
+  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
   const draft = drafts.value[key];
   const hasDraft = draft !== undefined;
-  const tab = TABS.find((it) => it === asked("tab")) ?? "content";
-  const review = () => refine({ do: "review" });
+  const tab = TABS.find((it) => it === queryParam("tab")) ?? "content";
+  const review = () => updateQuery({ do: "review" });
   useEffect(() => {
     const save = (event: KeyboardEvent) => {
       if (event.key.toLowerCase() !== "s" || !(event.ctrlKey || event.metaKey)) return;
@@ -153,75 +167,79 @@ export function ConfigPage({ of }: { of: Key }): JSX.Element {
     addEventListener("keydown", save);
     return () => removeEventListener("keydown", save);
   }, [key]);
-  useReminder(of, key);
-  const live = answer.data?.live;
-  const isThere = live !== undefined;
-  useNews(answer.again, ({ configs, again }) => again.includes("configs") || configs.some((it) => isOf(it, of)));
-  const rights = useRights(of);
-  const mayWrite = rights.data?.key?.includes("w") !== false;
+  useReminder(configKey, key);
+  const live = query.data?.live;
+  const exists = live !== undefined;
+  useServerEvents(
+    query.refetch,
+    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
+  );
+  const permissions = usePermissions(configKey);
+  const mayWrite = permissions.data?.key?.includes("w") !== false;
   const absent = (
-    <Told text={say("notThere")}>
-      <a class="button" href={href("config", { group: of.group, id: of.id, tab: "history" })}>
-        {say("seeHistory")}
+    <EmptyState text={t("notThere")}>
+      <a class="button" href={href("config", { group: configKey.group, id: configKey.id, tab: "history" })}>
+        {t("seeHistory")}
       </a>
       {!hasDraft && (
-        <a class="button" href={href("new", { group: of.group, id: of.id })}>
-          {say("create")}
+        <a class="button" href={href("new", { group: configKey.group, id: configKey.id })}>
+          {t("create")}
         </a>
       )}
-    </Told>
+    </EmptyState>
   );
   return (
     <section class="one">
       <Heading
         list="configs"
-        title={of.id}
+        title={configKey.id}
         about={
           <>
-            <span>{of.group}</span>
-            {isThere && <Published live={live} />}
-            {isThere && hasDraft && draft.base !== live.md5 && <b class="late">{say("changedSince")}</b>}
+            <span>{configKey.group}</span>
+            {exists && <Published live={live} />}
+            {exists && hasDraft && draft.base !== live.md5 && <b class="late">{t("changedSince")}</b>}
           </>
         }
         tabs={TABS}
         tab={tab}
       >
-        {isThere && !hasDraft && mayWrite && (
+        {exists && !hasDraft && mayWrite && (
           <>
-            <button type="button" class="button" onClick={() => duplicate(of, live)}>
-              {say("duplicate")}
+            <button type="button" class="button" onClick={() => duplicate(configKey, live)}>
+              {t("duplicate")}
             </button>
             <button type="button" class="button" onClick={() => setRemoving(true)}>
-              {say("remove")}
+              {t("remove")}
             </button>
           </>
         )}
         {hasDraft && (
           <>
             <button type="button" class="button" onClick={() => setDiscarding(true)}>
-              {say("discard")}
+              {t("discard")}
             </button>
             <button type="button" class="button main" title="Ctrl+S" onClick={review}>
-              {say("review")}
+              {t("review")}
             </button>
           </>
         )}
       </Heading>
-      {isThere && <Release of={of} live={live} onChanged={answer.again} />}
-      <Shown of={answer}>
+      {exists && <GrayReleaseBanner configKey={configKey} live={live} onChanged={query.refetch} />}
+      <LoadState query={query}>
         {() => {
-          if (tab === "history") return <History of={of} live={live} />;
-          if (tab === "content" && (isThere || hasDraft)) return <Content of={of} live={live} mayWrite={mayWrite} />;
-          return isThere ? <Clients of={of} live={live} /> : absent;
+          if (tab === "history") return <History configKey={configKey} live={live} />;
+          if (tab === "content" && (exists || hasDraft))
+            return <Content configKey={configKey} live={live} mayWrite={mayWrite} />;
+          return exists ? <Clients configKey={configKey} live={live} /> : absent;
         }}
-      </Shown>
-      {isRemoving && isThere && (
-        <Remove of={of} live={live} onOutdated={answer.again} onClose={() => setRemoving(false)} />
+      </LoadState>
+      {isRemoving && exists && (
+        <Remove configKey={configKey} live={live} onOutdated={query.refetch} onClose={() => setRemoving(false)} />
       )}
       {isDiscarding && hasDraft && (
-        <Discard onDone={() => setDraft(key, undefined)} onClose={() => setDiscarding(false)} />
+        <DiscardDialog onDone={() => setDraft(key, undefined)} onClose={() => setDiscarding(false)} />
       )}
-      {asked("do") === "review" && <Review of={of} onPublished={answer.again} />}
+      {queryParam("do") === "review" && <Review configKey={configKey} onPublished={query.refetch} />}
     </section>
   );
 }

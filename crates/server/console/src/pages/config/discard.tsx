@@ -1,15 +1,15 @@
-// Asks before what was typed is thrown away.
+// Confirmation dialog for discarding a draft.
 
 import type { JSX } from "preact";
 
-import { Asked } from "../../components/dialog.tsx";
-import { say } from "../../i18n.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { t } from "../../i18n.ts";
 
-export function Discard({ onDone, onClose }: { onDone: () => void; onClose: () => void }): JSX.Element {
+export function DiscardDialog({ onDone, onClose }: { onDone: () => void; onClose: () => void }): JSX.Element {
   const act = async () => onDone();
   return (
-    <Asked title={say("discard")} action={say("discard")} isDangerous onDone={act} onClose={onClose}>
-      <p>{say("discardTells")}</p>
-    </Asked>
+    <FormDialog title={t("discard")} action={t("discard")} isDangerous onDone={act} onClose={onClose}>
+      <p>{t("discardDetail")}</p>
+    </FormDialog>
   );
 }

@@ -1,105 +1,120 @@
-// A version that some clients are given before all others: looked at, extended to all, ended.
+// The banner of an active gray release, with actions to compare, promote or stop it.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Config, Key } from "../../api/configs.ts";
-import { endGray, type Gray, gray } from "../../api/gray.ts";
-import { changes } from "../../api/history.ts";
+import type { Config, ConfigKey } from "../../api/configs.ts";
+import { stopGrayRelease, type GrayRelease, getGrayRelease } from "../../api/gray.ts";
+import { listHistory } from "../../api/history.ts";
 import { type Draft, draftKey, draftOf, drafts } from "../../drafts.ts";
 import { md5 } from "../../md5.ts";
-import { isOf, useAnswer, useNews } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
-import { Asked, Dialog } from "../../components/dialog.tsx";
-import { complain } from "../../components/load_state.tsx";
-import { say } from "../../i18n.ts";
-import { offer } from "./publish_review.tsx";
+import { isEventFor, useQuery, useServerEvents } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
+import { FormDialog, Dialog } from "../../components/dialog.tsx";
+import { showError } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { reviewVersion } from "./publish_review.tsx";
 import { liveAfter } from "./versions.ts";
 
 interface ReleaseProps {
-  of: Key;
+  configKey: ConfigKey;
   live: Config;
   onChanged: () => void;
 }
 
-/** md5 of what was live when the newest release was made: it has nothing of what came since. */
-async function baseOf(of: Key, live: Config): Promise<string> {
+/** Returns the MD5 of the live content at the time of the latest gray release, to detect later publishes. */
+async function baseOf(configKey: ConfigKey, live: Config): Promise<string> {
   const { signal } = new AbortController();
-  const { items } = await changes(of, undefined, signal);
-  const at = items.findIndex((it) => it.isGray);
-  const then = at < 0 ? undefined : await liveAfter(of, items, at, live, signal);
+  const { items } = await listHistory(configKey, undefined, signal);
+  const index = items.findIndex((it) => it.isGray);
+  const then = index < 0 ? undefined : await liveAfter(configKey, items, index, live, signal);
   return then === undefined ? "" : md5(then.content);
 }
 
-/** Shows what it would change for everybody, beside what is live by now. */
-async function extend(of: Key, live: Config): Promise<void> {
-  const [release, base] = await Promise.all([gray(of), baseOf(of, live)]);
-  if (release === undefined) throw new Error(say("writtenSince"));
+/** Opens the publish review for promoting the gray release to all clients. */
+async function promote(configKey: ConfigKey, live: Config): Promise<void> {
+  const [release, base] = await Promise.all([getGrayRelease(configKey), baseOf(configKey, live)]);
+  if (release === undefined) throw new Error(t("writtenSince"));
   const { content, encryptedDataKey } = release;
-  // Format, description and tags have waited for it in a draft.
-  const waiting = drafts.peek()[draftKey(of.namespace, of.group, of.id)];
+  // A gray release holds only content. Edits to the format, description and tags remained in the draft.
+  const waiting = drafts.peek()[draftKey(configKey.namespace, configKey.group, configKey.id)];
   const about = (waiting?.changed ?? []).filter((name) => name !== "content");
-  const wanted = Object.fromEntries(about.map((name) => [name, waiting?.[name]])) as Partial<Draft>;
-  offer(of, { ...draftOf(live), ...wanted, content, encryptedDataKey, base, changed: ["content", ...about] }, release.md5);
+  const desired = Object.fromEntries(about.map((name) => [name, waiting?.[name]])) as Partial<Draft>;
+  reviewVersion(
+    configKey,
+    { ...draftOf(live), ...desired, content, encryptedDataKey, base, changed: ["content", ...about] },
+    release.md5,
+  );
 }
 
-interface EndProps {
-  of: Key;
-  release: Gray;
+interface StopDialogProps {
+  configKey: ConfigKey;
+  release: GrayRelease;
   onDone: () => void;
   onClose: () => void;
 }
 
-function End({ of, release, onDone, onClose }: EndProps): JSX.Element {
-  // What was seen when it was asked, not what comes while one thinks.
-  const [seen] = useState(release.md5);
+function StopDialog({ configKey, release, onDone, onClose }: StopDialogProps): JSX.Element {
+  // Stop only the gray release that was active when the dialog opened.
+  const [expectedMd5] = useState(release.md5);
   const end = async () => {
-    const now = await gray(of);
-    if (now !== undefined && now.md5 !== seen) throw new Error(say("writtenSince"));
-    await endGray(of);
+    const now = await getGrayRelease(configKey);
+    if (now !== undefined && now.md5 !== expectedMd5) throw new Error(t("writtenSince"));
+    await stopGrayRelease(configKey);
     onDone();
   };
   return (
-    <Asked title={say("endGray")} action={say("endGray")} isDangerous onDone={end} onClose={onClose}>
-      <p>{say("endTells")}</p>
-    </Asked>
+    <FormDialog title={t("endGray")} action={t("endGray")} isDangerous onDone={end} onClose={onClose}>
+      <p>{t("endDetail")}</p>
+    </FormDialog>
   );
 }
 
-function Open({ of, live, release, onChanged }: ReleaseProps & { release: Gray }): JSX.Element {
-  const [opened, open] = useState<"difference" | "end" | undefined>(undefined);
+function Banner({ configKey, live, release, onChanged }: ReleaseProps & { release: GrayRelease }): JSX.Element {
+  const [dialog, open] = useState<"difference" | "end" | undefined>(undefined);
   const close = () => open(undefined);
   return (
     <div class="warning release">
       <span>
-        <b>{say("gray")}</b> {say("grayFor", { n: release.clients.length, who: release.clients.join(", ") })}
+        <b>{t("gray")}</b> {t("grayFor", { n: release.clients.length, who: release.clients.join(", ") })}
       </span>
       <button type="button" class="button" onClick={() => open("difference")}>
-        {say("difference")}
+        {t("difference")}
       </button>
-      <button type="button" class="button" onClick={() => void extend(of, live).catch(complain)}>
-        {say("extend")}
+      <button type="button" class="button" onClick={() => void promote(configKey, live).catch(showError)}>
+        {t("extend")}
       </button>
       <button type="button" class="button" onClick={() => open("end")}>
-        {say("endGray")}
+        {t("endGray")}
       </button>
-      {opened === "difference" && (
-        <Dialog title={say("gray")} isWide onClose={close}>
-          <Compared names={[say("live"), say("gray")]} before={live.content} after={release.content} format={live.type} label={say("editorLabel", { name: of.id })} />
+      {dialog === "difference" && (
+        <Dialog title={t("gray")} isWide onClose={close}>
+          <DiffView
+            names={[t("live"), t("gray")]}
+            before={live.content}
+            after={release.content}
+            format={live.type}
+            label={t("editorLabel", { name: configKey.id })}
+          />
         </Dialog>
       )}
-      {opened === "end" && <End of={of} release={release} onDone={onChanged} onClose={close} />}
+      {dialog === "end" && <StopDialog configKey={configKey} release={release} onDone={onChanged} onClose={close} />}
     </div>
   );
 }
 
-export function Release({ of, live, onChanged }: ReleaseProps): JSX.Element | null {
-  const answer = useAnswer(async (signal) => ({ release: await gray(of, signal) }), []);
-  useNews(answer.again, ({ configs, again }) => again.includes("configs") || configs.some((it) => isOf(it, of)));
-  const release = answer.data?.release;
+export function GrayReleaseBanner({ configKey, live, onChanged }: ReleaseProps): JSX.Element | null {
+  const query = useQuery(async (signal) => ({ release: await getGrayRelease(configKey, signal) }), []);
+  useServerEvents(
+    query.refetch,
+    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
+  );
+  const release = query.data?.release;
   const changed = () => {
-    answer.again();
+    query.refetch();
     onChanged();
   };
-  return release === undefined ? null : <Open of={of} live={live} release={release} onChanged={changed} />;
+  return release === undefined ? null : (
+    <Banner configKey={configKey} live={live} release={release} onChanged={changed} />
+  );
 }

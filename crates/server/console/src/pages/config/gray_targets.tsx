@@ -1,19 +1,18 @@
-// Asks which clients are given a version before all others.
+// Selects the clients that receive a gray release.
 
 import type { JSX } from "preact";
 
 import type { Listener } from "../../api/configs.ts";
-import { say } from "../../i18n.ts";
+import { t } from "../../i18n.ts";
 
-interface WhomProps {
+interface GrayTargetsProps {
   listeners: Listener[];
-  /** `undefined`: everybody. */
+  /** Selected client addresses, or `undefined` to publish to all clients. */
   chosen: string[] | undefined;
   onChange: (chosen: string[] | undefined) => void;
 }
 
-/** Asks for whom a publish is. */
-export function Whom({ listeners, chosen, onChange }: WhomProps): JSX.Element {
+export function GrayTargets({ listeners, chosen, onChange }: GrayTargetsProps): JSX.Element {
   const applications = new Map(listeners.map((it) => [it.address, it.app]));
   const toggle = (address: string) => {
     const others = (chosen ?? []).filter((it) => it !== address);
@@ -27,10 +26,10 @@ export function Whom({ listeners, chosen, onChange }: WhomProps): JSX.Element {
           checked={chosen !== undefined}
           onChange={(event) => onChange(event.currentTarget.checked ? [] : undefined)}
         />
-        {say("someFirst")}
+        {t("someFirst")}
       </label>
       {chosen !== undefined && (
-        <fieldset aria-label={say("someFirst")}>
+        <fieldset aria-label={t("someFirst")}>
           {[...applications].map(([address, application]) => (
             <label key={address} class="check">
               <input type="checkbox" checked={chosen.includes(address)} onChange={() => toggle(address)} />

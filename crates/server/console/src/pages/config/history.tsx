@@ -1,37 +1,40 @@
-// The versions of a configuration: what each changed, how it differs from what is live, and the way back to it.
+// A config's history tab: compares versions and restores an earlier one.
 
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import type { Config, Key } from "../../api/configs.ts";
-import { type Change, changes } from "../../api/history.ts";
-import { isOf, useAnswer, useBatches, useNews } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
-import { Told } from "../../components/field.tsx";
-import { Shown } from "../../components/load_state.tsx";
+import type { Config, ConfigKey } from "../../api/configs.ts";
+import { type Change, listHistory } from "../../api/history.ts";
+import { isEventFor, useQuery, usePagedQuery, useServerEvents } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
+import { EmptyState } from "../../components/field.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { author } from "../../display_name.ts";
-import { asked, refine } from "../../router.ts";
-import { ago, date, say } from "../../i18n.ts";
-import { Differences } from "./metadata_diff.tsx";
-import { offer } from "./publish_review.tsx";
+import { queryParam, updateQuery } from "../../router.ts";
+import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
+import { reviewVersion } from "./publish_review.tsx";
 import { versionAt, withEarliest } from "./versions.ts";
 
-/** Who made a version, and when. */
-const made = (of: Change): string => [date(of.time), author(of)].filter((part) => part !== "").join(" · ");
+/** Formats a version's time and author. */
+const formatAuthorship = (entry: Change): string =>
+  [formatDateTime(entry.time), author(entry)].filter((part) => part !== "").join(" · ");
 
-const versionNamed = (of: Change): string =>
-  of.operation === "earlier" ? say("earlier") : `${say(of.isGray ? "gray" : of.operation)}: ${made(of)}`;
+const versionLabel = (entry: Change): string =>
+  entry.operation === "earlier"
+    ? t("earlier")
+    : `${t(entry.isGray ? "gray" : entry.operation)}: ${formatAuthorship(entry)}`;
 
-/** What a version is compared with, beside another version's number. */
+/** Value of the `as` parameter that compares with the live version. Other values are record numbers. */
 const LIVE = "live";
 
 interface BarProps {
-  /** What it is compared with; empty: the one before. */
+  /** The selected comparison target. Empty for the previous version. */
   beside: string;
   hasLive: boolean;
-  /** Those that it can be compared with. */
+  /** The versions available for comparison. */
   others: Change[];
-  /** Absent where there is nothing to restore. */
+  /** `undefined` if the version cannot be restored. */
   onRestore: (() => void) | undefined;
 }
 
@@ -39,43 +42,49 @@ function Bar({ beside, hasLive, others, onRestore }: BarProps): JSX.Element {
   return (
     <div class="bar">
       <label class="beside">
-        <span class="soft">{say("comparedWith")}</span>
+        <span class="soft">{t("comparedWith")}</span>
         <select
-          aria-label={say("comparedWith")}
+          aria-label={t("comparedWith")}
           value={beside}
-          onChange={(event) => refine({ as: event.currentTarget.value })}
+          onChange={(event) => updateQuery({ as: event.currentTarget.value })}
         >
-          <option value="">{say("theOneBefore")}</option>
-          {hasLive && <option value={LIVE}>{say("whatIsLive")}</option>}
+          <option value="">{t("theOneBefore")}</option>
+          {hasLive && <option value={LIVE}>{t("whatIsLive")}</option>}
           {others.map((it) => (
             <option key={it.number} value={String(it.number)}>
-              {versionNamed(it)}
+              {versionLabel(it)}
             </option>
           ))}
         </select>
       </label>
       {onRestore !== undefined && (
         <button type="button" class="button main" onClick={onRestore}>
-          {say("restore")}
+          {t("restore")}
         </button>
       )}
     </div>
   );
 }
 
-/** Where the change is that the address names; -1 where it is not known, or none is named. */
-const placeOf = (all: Change[], name: "v" | "as"): number => all.findIndex((it) => String(it.number) === asked(name));
+/** Returns the index of the entry named by a URL parameter, or -1 if it is absent or not loaded. */
+const indexFromUrl = (all: Change[], name: "v" | "as"): number =>
+  all.findIndex((it) => String(it.number) === queryParam(name));
 
-/** All changes as far as one needs them: the address may name one that is far down. */
-function useChanges(of: Key) {
-  const list = useBatches(
-    (after, signal) => changes(of, after, signal),
+/** Loads history pages until they include the versions named in the URL. */
+function useChanges(configKey: ConfigKey) {
+  const list = usePagedQuery(
+    (after, signal) => listHistory(configKey, after, signal),
     (it) => it.number,
-    [of.namespace, of.group, of.id],
+    [configKey.namespace, configKey.group, configKey.id],
   );
-  useNews(list.again, ({ configs, again }) => again.includes("configs") || configs.some((it) => isOf(it, of)));
+  useServerEvents(
+    list.refetch,
+    ({ configs, again }) => again.includes("configs") || configs.some((it) => isEventFor(it, configKey)),
+  );
   const all = withEarliest(list.data ?? [], list.more !== undefined);
-  const isMissing = (["v", "as"] as const).some((name) => /^\d+$/.test(asked(name)) && placeOf(all, name) < 0);
+  const isMissing = (["v", "as"] as const).some(
+    (name) => /^\d+$/.test(queryParam(name)) && indexFromUrl(all, name) < 0,
+  );
   const isSought = isMissing && list.more !== undefined && list.error === undefined;
   useEffect(() => {
     if (isSought && !list.isLoading) list.more?.();
@@ -83,74 +92,78 @@ function useChanges(of: Key) {
   return { list, all, isSought };
 }
 
-/** In the place of a version that has not come yet, or that is not kept any more. */
+/** Placeholder for a version that is still loading or is no longer retained. */
 function Missing({ isSought }: { isSought: boolean }): JSX.Element {
-  if (!isSought) return <Told text={say("nothingThere")} />;
+  if (!isSought) return <EmptyState text={t("pageNotFound")} />;
   return (
     <div class="told waits" role="status">
-      {say("loading")}
+      {t("loading")}
     </div>
   );
 }
 
-export function History({ of, live }: { of: Key; live: Config | undefined }): JSX.Element {
-  const { list, all, isSought } = useChanges(of);
+export function History({ configKey, live }: { configKey: ConfigKey; live: Config | undefined }): JSX.Element {
+  const { list, all, isSought } = useChanges(configKey);
   const newest = all.findIndex((it) => !it.isGray);
-  const at = asked("v") === "" ? Math.max(0, newest) : placeOf(all, "v");
+  const at = queryParam("v") === "" ? Math.max(0, newest) : indexFromUrl(all, "v");
   const chosen = all[at];
   const isLive = chosen !== undefined && at === newest && live !== undefined;
-  const named = placeOf(all, "as");
+  const named = indexFromUrl(all, "as");
   const other = named === at ? -1 : named;
   const find = async (signal: AbortSignal) => {
     const [version, { after }] = await Promise.all([
-      versionAt(of, all, at, live, signal),
-      versionAt(of, all, other, live, signal),
+      versionAt(configKey, all, at, live, signal),
+      versionAt(configKey, all, other, live, signal),
     ]);
     return { before: other < 0 ? version.before : after, after: version.after };
   };
-  const answer = useAnswer(find, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified]);
-  const besideLive = asked("as") === LIVE && !isLive ? live : undefined;
-  const after = answer.data?.after;
+  const query = useQuery(find, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified]);
+  const besideLive = queryParam("as") === LIVE && !isLive ? live : undefined;
+  const after = query.data?.after;
   const canRestore = !isLive && after !== undefined && chosen?.operation !== "deleted";
   const restore = () => {
     if (after === undefined) return;
     const draft = { ...after, base: live?.md5 ?? "" };
-    // A gray release has a content alone.
-    offer(of, chosen?.isGray === true ? { ...draft, changed: ["content"] } : draft);
+    // A gray release holds only content, so keep the live metadata.
+    reviewVersion(configKey, chosen?.isGray === true ? { ...draft, changed: ["content"] } : draft);
   };
   const shown = (version: Awaited<ReturnType<typeof find>>) => {
     const before = besideLive ?? version.before;
-    const otherName = say(other < 0 ? "before" : "otherVersion");
+    const otherName = t(other < 0 ? "before" : "otherVersion");
     return (
       <>
-        <Differences before={before} after={version.after} />
-        <Compared
-          names={[besideLive === undefined ? otherName : say("live"), say(isLive ? "live" : "thisVersion")]}
+        <MetadataDiff before={before} after={version.after} />
+        <DiffView
+          names={[besideLive === undefined ? otherName : t("live"), t(isLive ? "live" : "thisVersion")]}
           before={before?.content ?? ""}
           after={version.after?.content ?? ""}
           format={(version.after ?? before)?.type ?? "text"}
-          label={say("editorLabel", { name: of.id })}
+          label={t("editorLabel", { name: configKey.id })}
         />
       </>
     );
   };
   return (
-    <Shown of={list}>
+    <LoadState query={list}>
       {() =>
         all.length === 0 ? (
-          <Told text={say("noHistory")} />
+          <EmptyState text={t("noHistory")} />
         ) : (
           <div class="history">
             <ol>
               {all.map((it, index) => (
                 <li key={it.number}>
-                  <button type="button" aria-pressed={index === at} onClick={() => refine({ v: String(it.number) })}>
-                    <b>{say(it.operation)}</b>
-                    {index === newest && live !== undefined && <span class="mark">{say("now")}</span>}
-                    {it.isGray && <span class="mark">{say("gray")}</span>}
+                  <button
+                    type="button"
+                    aria-pressed={index === at}
+                    onClick={() => updateQuery({ v: String(it.number) })}
+                  >
+                    <b>{t(it.operation)}</b>
+                    {index === newest && live !== undefined && <span class="mark">{t("now")}</span>}
+                    {it.isGray && <span class="mark">{t("gray")}</span>}
                     {it.operation !== "earlier" && (
-                      <span class="soft" title={date(it.time)}>
-                        {[ago(it.time), author(it)].filter((part) => part !== "").join(" · ")}
+                      <span class="soft" title={formatDateTime(it.time)}>
+                        {[formatRelativeTime(it.time), author(it)].filter((part) => part !== "").join(" · ")}
                       </span>
                     )}
                   </button>
@@ -159,23 +172,27 @@ export function History({ of, live }: { of: Key; live: Config | undefined }): JS
               {list.more !== undefined && (
                 <li>
                   <button type="button" class="more" disabled={list.isLoading} onClick={list.more}>
-                    {say("older")}
+                    {t("older")}
                   </button>
                 </li>
               )}
             </ol>
             <div class="version">
               <Bar
-                beside={besideLive === undefined && other < 0 ? "" : asked("as")}
+                beside={besideLive === undefined && other < 0 ? "" : queryParam("as")}
                 hasLive={!isLive && live !== undefined}
                 others={all.filter((it) => it !== chosen && it.operation !== "deleted")}
                 onRestore={canRestore ? restore : undefined}
               />
-              {isSought || chosen === undefined ? <Missing isSought={isSought} /> : <Shown of={answer}>{shown}</Shown>}
+              {isSought || chosen === undefined ? (
+                <Missing isSought={isSought} />
+              ) : (
+                <LoadState query={query}>{shown}</LoadState>
+              )}
             </div>
           </div>
         )
       }
-    </Shown>
+    </LoadState>
   );
 }

@@ -1,85 +1,95 @@
-// Configurations that are to be written somewhere, and what that would change there.
+// Preview of the configs that an import or a copy would write, with a diff for each.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { Wanted } from "../../api/configs.ts";
-import { useAnswer } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
+import type { ConfigVersion } from "../../api/configs.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
-import { Pick } from "../../components/virtual_table.tsx";
-import { Shown } from "../../components/load_state.tsx";
-import { say, type Word } from "../../i18n.ts";
-import { Differences } from "./metadata_diff.tsx";
+import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { t, type MessageKey } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
 
 interface Texts {
   before: string;
   after: string;
   type: string;
-  /** Both as they are, where more than their contents may differ. */
-  versions?: [before: Wanted | undefined, after: Wanted | undefined];
+  /** The complete versions, if their metadata can differ too. */
+  versions?: [before: ConfigVersion | undefined, after: ConfigVersion | undefined];
 }
 
-export interface Planned {
+export interface PlannedChange {
   group: string;
   id: string;
-  /** What becomes of it: new, changed, gone. */
-  mark: Word;
+  /** Status label: new, different, identical, or only in the target. */
+  mark: MessageKey;
   texts: (signal: AbortSignal) => Promise<Texts>;
 }
 
-/** What is there, and what comes there. */
+/** Captions of the existing and incoming sides. */
 type Names = readonly [string, string];
 
-const LOOKS: Partial<Record<Word, string>> = { isNew: "dot good", differs: "dot warn", onlyThere: "dot", isSame: "dot" };
+const STATUS_CLASSES: Partial<Record<MessageKey, string>> = {
+  isNew: "dot good",
+  differs: "dot warn",
+  onlyThere: "dot",
+  isSame: "dot",
+};
 
-interface DifferenceProps {
-  of: Planned;
+interface DiffDialogProps {
+  plan: PlannedChange;
   names: Names;
   onClose: () => void;
 }
 
-function Difference({ of, names, onClose }: DifferenceProps): JSX.Element {
-  const answer = useAnswer(of.texts, []);
+function DiffDialog({ plan, names, onClose }: DiffDialogProps): JSX.Element {
+  const query = useQuery(plan.texts, []);
   return (
-    <Dialog title={of.id} isWide onClose={onClose}>
-      <Shown of={answer}>
+    <Dialog title={plan.id} isWide onClose={onClose}>
+      <LoadState query={query}>
         {({ before, after, type, versions }) => (
           <>
-            <Differences before={versions?.[0]} after={versions?.[1]} />
-            <Compared names={names} before={before} after={after} format={type} label={say("editorLabel", { name: of.id })} />
+            <MetadataDiff before={versions?.[0]} after={versions?.[1]} />
+            <DiffView
+              names={names}
+              before={before}
+              after={after}
+              format={type}
+              label={t("editorLabel", { name: plan.id })}
+            />
           </>
         )}
-      </Shown>
+      </LoadState>
     </Dialog>
   );
 }
 
-interface PlansProps<T> {
+interface PlannedChangesProps<T> {
   all: T[];
   names: Names;
   picking?: {
-    canPick: (of: T) => boolean;
-    has: (of: T) => boolean;
-    toggle: (of: T) => void;
+    canPick: (item: T) => boolean;
+    has: (item: T) => boolean;
+    toggle: (item: T) => void;
   };
 }
 
-/** Most rows that are drawn. */
-export const DRAWN = 1000;
+export const MAX_RENDERED_ROWS = 1000;
 
-export function Plans<T extends Planned>({ all, names, picking }: PlansProps<T>): JSX.Element {
+export function PlannedChanges<T extends PlannedChange>({ all, names, picking }: PlannedChangesProps<T>): JSX.Element {
   const [open, setOpen] = useState<T | undefined>(undefined);
   return (
     <>
       <table class="plans">
         <tbody>
-          {all.slice(0, DRAWN).map((it) => (
+          {all.slice(0, MAX_RENDERED_ROWS).map((it) => (
             <tr key={`${it.group}/${it.id}`}>
               {picking !== undefined && (
                 <td class="pick">
                   {picking.canPick(it) && (
-                    <Pick name={it.id} isPicked={picking.has(it)} onToggle={() => picking.toggle(it)} />
+                    <RowCheckbox name={it.id} isPicked={picking.has(it)} onToggle={() => picking.toggle(it)} />
                   )}
                 </td>
               )}
@@ -90,13 +100,13 @@ export function Plans<T extends Planned>({ all, names, picking }: PlansProps<T>)
               </td>
               <td class="soft">{it.group}</td>
               <td>
-                <span class={LOOKS[it.mark]}>{say(it.mark)}</span>
+                <span class={STATUS_CLASSES[it.mark]}>{t(it.mark)}</span>
               </td>
             </tr>
           ))}
         </tbody>
       </table>
-      {open !== undefined && <Difference of={open} names={names} onClose={() => setOpen(undefined)} />}
+      {open !== undefined && <DiffDialog plan={open} names={names} onClose={() => setOpen(undefined)} />}
     </>
   );
 }

@@ -1,23 +1,23 @@
-// The configurations of a namespace.
+// The config list of a namespace.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Filter, find, MOST, type Row, SORTS } from "../../api/configs.ts";
+import { type Filter, findConfigs, MAX_PAGE_SIZE, type ConfigSummary, SORTS } from "../../api/configs.ts";
 import { draftKey, drafts } from "../../drafts.ts";
-import { useNews } from "../../hooks/query.ts";
+import { useServerEvents } from "../../hooks/query.ts";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
-import { NoRows, type Picking, Rows } from "../../components/virtual_table.tsx";
-import { complain } from "../../components/load_state.tsx";
+import { NoRows, type RowSelection, VirtualTable } from "../../components/virtual_table.tsx";
+import { showError } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
-import { nameOf, pick, picked, renewPicks, togglePick } from "../../selection.ts";
-import { asked, href, namespace, refine } from "../../router.ts";
-import { ago, date, say } from "../../i18n.ts";
-import { Import, WithPicked } from "./bulk_actions.tsx";
+import { qualifiedName, setSelection, selection, refreshSelection, toggleSelected } from "../../selection.ts";
+import { queryParam, href, namespace, updateQuery } from "../../router.ts";
+import { formatRelativeTime, formatDateTime, t } from "../../i18n.ts";
+import { Import, BulkActions } from "./bulk_actions.tsx";
 
-export function Tags({ of }: { of: string }): JSX.Element {
-  const all = of.split(",").filter((tag) => tag.trim() !== "");
+export function Tags({ tags }: { tags: string }): JSX.Element {
+  const all = tags.split(",").filter((tag) => tag.trim() !== "");
   return (
     <>
       {all.map((tag) => (
@@ -29,25 +29,25 @@ export function Tags({ of }: { of: string }): JSX.Element {
   );
 }
 
-function cells(row: Row): JSX.Element[] {
+function cells(row: ConfigSummary): JSX.Element[] {
   const { namespace: ns, group, id } = row;
   const hasDraft = draftKey(ns, group, id) in drafts.value;
   return [
     <a key="id" href={href("config", { group, id })}>
       {id}
-      {hasDraft && <span class="mark">{say("draft")}</span>}
-      {row.hasGray && <span class="mark">{say("gray")}</span>}
+      {hasDraft && <span class="mark">{t("draft")}</span>}
+      {row.hasGray && <span class="mark">{t("gray")}</span>}
     </a>,
     <span key="group">{group}</span>,
     <span key="type" class="soft">
       {row.type}
     </span>,
     <span key="more" class="soft" title={row.description}>
-      <Tags of={row.tags} />
+      <Tags tags={row.tags} />
       {row.description}
     </span>,
-    <span key="when" class="soft" title={date(row.modified)}>
-      {ago(row.modified)}
+    <span key="when" class="soft" title={formatDateTime(row.modified)}>
+      {formatRelativeTime(row.modified)}
     </span>,
     <span key="who" class="soft" title={row.user}>
       {author(row)}
@@ -55,88 +55,94 @@ function cells(row: Row): JSX.Element[] {
   ];
 }
 
-function usePicking(filter: Filter, total: number | undefined): Picking<Row> {
+function useRowSelection(filter: Filter, total: number | undefined): RowSelection<ConfigSummary> {
   const ns = namespace.value;
-  const rows = picked.value.namespace === ns ? picked.value.rows : new Map<string, Row>();
-  const hasAll = rows.size > 0 && rows.size >= Math.min(total ?? 0, MOST);
+  const rows = selection.value.namespace === ns ? selection.value.rows : new Map<string, ConfigSummary>();
+  const hasAll = rows.size > 0 && rows.size >= Math.min(total ?? 0, MAX_PAGE_SIZE);
   const toggleAll = () => {
-    if (hasAll) pick(ns, []);
-    else find(filter, 0, MOST).then(({ items }) => pick(ns, items), complain);
+    if (hasAll) setSelection(ns, []);
+    else findConfigs(filter, 0, MAX_PAGE_SIZE).then(({ items }) => setSelection(ns, items), showError);
   };
-  return { nameOf: (row) => row.id, has: (row) => rows.has(nameOf(row)), toggle: (row) => togglePick(ns, row), hasAll, toggleAll };
+  return {
+    nameOf: (row) => row.id,
+    has: (row) => rows.has(qualifiedName(row)),
+    toggle: (row) => toggleSelected(ns, row),
+    hasAll,
+    toggleAll,
+  };
 }
 
 export function ConfigsPage(): JSX.Element {
   const [total, setTotal] = useState<number | undefined>(undefined);
-  const [round, setRound] = useState(0);
+  const [generation, setGeneration] = useState(0);
   const [isImporting, setImporting] = useState(false);
-  const sort = SORTS.find((it) => it === asked("sort")) ?? "name";
-  const isReversed = asked("order") !== "";
-  const filter = { namespace: namespace.value, name: asked("q"), tag: asked("tag"), sort, isReversed };
+  const sort = SORTS.find((it) => it === queryParam("sort")) ?? "name";
+  const isReversed = queryParam("order") !== "";
+  const filter = { namespace: namespace.value, name: queryParam("q"), tag: queryParam("tag"), sort, isReversed };
   const isFiltered = filter.name + filter.tag !== "";
-  // The head that it is sorted by already turns it round.
+  // Clicking the current sort column reverses the order.
   const sortBy = (by: string) =>
-    refine({ sort: by === "name" ? "" : by, order: by === sort && !isReversed ? "other" : "" });
-  const picking = usePicking(filter, total);
-  const isPicked = picked.value.namespace === namespace.value && picked.value.rows.size > 0;
-  const again = () => setRound((it) => it + 1);
-  useNews(again, ({ configs, again: all }) => {
+    updateQuery({ sort: by === "name" ? "" : by, order: by === sort && !isReversed ? "other" : "" });
+  const picking = useRowSelection(filter, total);
+  const isPicked = selection.value.namespace === namespace.value && selection.value.rows.size > 0;
+  const refetch = () => setGeneration((it) => it + 1);
+  useServerEvents(refetch, ({ configs, again: all }) => {
     const isHere = (it: { namespace: string }) => it.namespace === namespace.peek();
     return all.includes("configs") || configs.some(isHere);
   });
   return (
     <section class="list configs">
-      <h1 class="hidden">{say("configurations")}</h1>
+      <h1 class="hidden">{t("configurations")}</h1>
       <div class="bar">
         {isPicked ? (
-          <WithPicked />
+          <BulkActions />
         ) : (
           <>
             <Filters
               fields={[
-                { name: "q", label: say("findName") },
-                { name: "tag", label: say("tag") },
+                { name: "q", label: t("findName") },
+                { name: "tag", label: t("tag") },
               ]}
             />
-            <span class="total">{total !== undefined && say("count", { n: total })}</span>
+            <span class="total">{total !== undefined && t("count", { n: total })}</span>
             <button type="button" class="button" onClick={() => setImporting(true)}>
-              {say("import")}
+              {t("import")}
             </button>
             <a class="button main" href={href("new")}>
               <Icon name="plus" />
-              {say("newConfiguration")}
+              {t("newConfiguration")}
             </a>
           </>
         )}
       </div>
-      <Rows
-        label={say("configurations")}
+      <VirtualTable
+        label={t("configurations")}
         columns={[
-          { label: say("dataId"), sort: "id" },
-          { label: say("group"), sort: "name" },
-          { label: say("format") },
-          { label: say("description") },
-          { label: say("changedAt"), sort: "time", isDescending: true },
-          { label: say("by"), sort: "user" },
+          { label: t("dataId"), sort: "id" },
+          { label: t("group"), sort: "name" },
+          { label: t("format") },
+          { label: t("description") },
+          { label: t("changedAt"), sort: "time", isDescending: true },
+          { label: t("by"), sort: "user" },
         ]}
         sort={sort}
         isReversed={isReversed}
         onSort={sortBy}
         picking={picking}
-        of={JSON.stringify(filter)}
-        round={round}
+        listKey={JSON.stringify(filter)}
+        generation={generation}
         find={async (page, size, signal) => {
-          const found = await find(filter, page, size, signal);
-          renewPicks(found.items);
+          const found = await findConfigs(filter, page, size, signal);
+          refreshSelection(found.items);
           return found;
         }}
         row={cells}
         onFound={setTotal}
         empty={
-          <NoRows text={say("noConfigurations")} onClear={isFiltered ? () => refine({ q: "", tag: "" }) : undefined}>
+          <NoRows text={t("noConfigurations")} onClear={isFiltered ? () => updateQuery({ q: "", tag: "" }) : undefined}>
             {filter.name !== "" && (
               <a class="button" href={href("search", { q: filter.name })}>
-                {say("searchContents")}
+                {t("searchContents")}
               </a>
             )}
           </NoRows>

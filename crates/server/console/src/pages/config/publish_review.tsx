@@ -1,96 +1,99 @@
-// What a publish would change, beside what is live at this moment. It replaces that and nothing else: when
-// somebody was faster, both versions are shown and one has to look again.
+// The review dialog, which compares a pending publish with the live version. The publish is conditional on that
+// version. After a conflict, the dialog shows the new live version for another review.
 
 import { signal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
-import { isConflict, textOf, Trouble } from "../../api/client.ts";
-import { change as write, type Config, type Key, listeners, read } from "../../api/configs.ts";
-import { beginGray, endGray, gray } from "../../api/gray.ts";
-import { compared, type Draft, draftKey, draftOf, drafts, over, setDraft } from "../../drafts.ts";
+import { isConflict, errorMessage, ApiError } from "../../api/client.ts";
+import { applyChanges as write, type Config, type ConfigKey, getListeners, getConfig } from "../../api/configs.ts";
+import { publishGrayRelease, stopGrayRelease, getGrayRelease } from "../../api/gray.ts";
+import { withChangedFields, type Draft, draftKey, draftOf, drafts, rebaseDraft, setDraft } from "../../drafts.ts";
 import { md5 } from "../../md5.ts";
-import { useAnswer } from "../../hooks/query.ts";
-import { Compared } from "../../components/code.tsx";
-import { useMistake } from "../../editor/validate.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { DiffView } from "../../components/code.tsx";
+import { useSyntaxCheck } from "../../editor/validate.ts";
 import { Dialog } from "../../components/dialog.tsx";
-import { Shown, tell } from "../../components/load_state.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showToast } from "../../components/toast.tsx";
 import { author } from "../../display_name.ts";
-import { go, href, refine } from "../../router.ts";
-import { ago, say } from "../../i18n.ts";
-import { Differences } from "./metadata_diff.tsx";
-import { addressees, WillTell, without } from "./clients.tsx";
-import { Discard } from "./discard.tsx";
-import { Whom } from "./gray_targets.tsx";
+import { navigate, href, updateQuery } from "../../router.ts";
+import { formatRelativeTime, t } from "../../i18n.ts";
+import { MetadataDiff } from "./metadata_diff.tsx";
+import { getAffectedListeners, AffectedClients, excludeGrayClients } from "./clients.tsx";
+import { DiscardDialog } from "./discard.tsx";
+import { GrayTargets } from "./gray_targets.tsx";
 
-interface Offered {
+interface ProposedVersion {
   key: string;
   draft: Draft;
-  /** md5 of the gray release that this is, and that ends with it. */
+  /** MD5 of the gray release being promoted, which is stopped after the publish. */
   release: string | undefined;
 }
 
-/** Another version that is to be published, an old one or a gray release. It leaves a draft alone. */
-const offered = signal<Offered | undefined>(undefined);
+/** A historical version or gray release under review. It is held separately so that it does not replace a draft. */
+const proposedVersion = signal<ProposedVersion | undefined>(undefined);
 
-/** Opens the review of another version. */
-export function offer(of: Key, draft: Draft, release?: string): void {
-  offered.value = { key: draftKey(of.namespace, of.group, of.id), draft, release };
-  go(href("config", { ns: of.namespace, group: of.group, id: of.id, do: "review" }));
+/** Opens the review dialog for a version other than the user's draft. */
+export function reviewVersion(configKey: ConfigKey, draft: Draft, release?: string): void {
+  proposedVersion.value = { key: draftKey(configKey.namespace, configKey.group, configKey.id), draft, release };
+  navigate(href("config", { ns: configKey.namespace, group: configKey.group, id: configKey.id, do: "review" }));
 }
 
-const FOLLOWED = 15;
+const MAX_DELIVERY_POLLS = 15;
 
-/** The editor may tell a moment later what was typed last. */
-export const heard = () => new Promise((resolve) => setTimeout(resolve, 60));
+/** Waits briefly, because the editor can report the last keystrokes late. */
+export const waitForEditor = () => new Promise((resolve) => setTimeout(resolve, 60));
 
-/** Counts the clients that have it, until all have, something else is told or it takes too long. */
-async function follow(
-  of: Key,
-  told: number,
-  whom: string[] | undefined,
+/**
+ * Shows delivery progress in a toast until all clients are updated, the toast is gone, or the poll limit is reached.
+ */
+async function trackDelivery(
+  configKey: ConfigKey,
+  expectedCount: number,
+  grayTargets: string[] | undefined,
   undo: { text: string; act: () => void } | undefined,
 ): Promise<void> {
-  let isTold = tell(say("published"), undo);
-  const released = whom === undefined ? ((await gray(of))?.clients ?? []) : [];
-  for (let round = 0; round < FOLLOWED; round++) {
-    const found = without(released, await listeners(of));
-    const chosen = whom && found.items.filter((it) => whom.includes(it.address));
+  let isToastCurrent = showToast(t("published"), undo);
+  const released = grayTargets === undefined ? ((await getGrayRelease(configKey))?.clients ?? []) : [];
+  for (let attempt = 0; attempt < MAX_DELIVERY_POLLS; attempt++) {
+    const found = excludeGrayClients(released, await getListeners(configKey));
+    const chosen = grayTargets && found.items.filter((it) => grayTargets.includes(it.address));
     const total = chosen?.length ?? found.total;
     const current = chosen?.filter((it) => it.isCurrent).length ?? found.current;
-    // Those that poll are away for a moment, until they have read it.
-    const all = Math.max(total, told);
-    if (all === 0 || !isTold()) return;
-    isTold = tell(`${say("published")} ${say("haveIt", { n: current, all })}`, undo);
+    // Long-polling clients are not listed while they fetch the new content.
+    const all = Math.max(total, expectedCount);
+    if (all === 0 || !isToastCurrent()) return;
+    isToastCurrent = showToast(`${t("published")} ${t("haveIt", { n: current, all })}`, undo);
     if (current === all) return;
     await new Promise((resolve) => setTimeout(resolve, 1000));
   }
 }
 
-/** As `over`, with the key that a content of one's own was encrypted with. */
-function wantedOver(live: Config | undefined, draft: Draft): Draft {
-  const wanted = over(live, draft);
-  return wanted.content === live?.content ? wanted : { ...wanted, encryptedDataKey: draft.encryptedDataKey };
+/** Like `rebaseDraft`, but keeps the draft's encrypted data key if the content differs from the live content. */
+function rebaseWithKey(live: Config | undefined, draft: Draft): Draft {
+  const desired = rebaseDraft(live, draft);
+  return desired.content === live?.content ? desired : { ...desired, encryptedDataKey: draft.encryptedDataKey };
 }
 
-/** What of a draft is not live yet. */
-function restOf(draft: Draft | undefined, live: Config): Draft | undefined {
-  const rest = draft && compared(over(live, draft), live);
+/** Returns the draft rebased on `live`, or `undefined` if no unpublished edit remains. */
+function unpublishedPart(draft: Draft | undefined, live: Config): Draft | undefined {
+  const rest = draft && withChangedFields(rebaseDraft(live, draft), live);
   return rest?.changed?.length === 0 ? undefined : rest;
 }
 
 function Conflict({ live }: { live: Config | undefined }): JSX.Element {
-  if (live === undefined) return <p class="warning">{say("conflictRemoved")}</p>;
-  const who = author(live) || say("somebody");
+  if (live === undefined) return <p class="warning">{t("conflictRemoved")}</p>;
+  const who = author(live) || t("somebody");
   return (
     <p class="warning" role="alert">
-      {say("conflict", { who, when: ago(live.modified) })}
+      {t("conflict", { who, when: formatRelativeTime(live.modified) })}
     </p>
   );
 }
 
-interface OpenProps {
-  of: Key;
+interface ReviewFormProps {
+  configKey: ConfigKey;
   live: Config | undefined;
   start: Draft;
   isDraft: boolean;
@@ -100,28 +103,37 @@ interface OpenProps {
   onClose: () => void;
 }
 
-function Open({ of, live, start: latest, isDraft, release, onPublished, onOutdated, onClose }: OpenProps): JSX.Element {
-  const key = draftKey(of.namespace, of.group, of.id);
-  // What is typed here comes back as the latest: the comparison begins once.
+function ReviewForm({
+  configKey,
+  live,
+  start: latest,
+  isDraft,
+  release,
+  onPublished,
+  onOutdated,
+  onClose,
+}: ReviewFormProps): JSX.Element {
+  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
+  // Edits come back through the `start` prop. Keep its first value so that the diff view is not recreated.
   const [start] = useState(latest);
-  const [wanted, setWanted] = useState(start);
+  const [desired, setDesired] = useState(start);
   const newest = useRef(start);
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
-  const told = useAnswer((stop) => addressees(of, stop), []);
+  const listenersQuery = useQuery((stop) => getAffectedListeners(configKey, stop), []);
   const footer = useRef<HTMLElement>(null);
-  // Not on a button: who types on after Ctrl+S would publish with Enter.
+  // Focus the heading, not a button: a user who keeps typing after Ctrl+S would publish with Enter.
   useLayoutEffect(() => footer.current?.closest("dialog")?.querySelector("h2")?.focus(), []);
-  const isOther = start.base !== (live?.md5 ?? "");
-  const mistake = useMistake(wanted);
-  const [whom, setWhom] = useState<string[] | undefined>(undefined);
+  const hasConflict = start.base !== (live?.md5 ?? "");
+  const problem = useSyntaxCheck(desired);
+  const [grayTargets, setGrayTargets] = useState<string[] | undefined>(undefined);
   const change = (content: string) => {
-    const changed = isDraft ? compared({ ...start, content }, live) : { ...start, content };
+    const changed = isDraft ? withChangedFields({ ...start, content }, live) : { ...start, content };
     newest.current = changed;
-    setWanted(changed);
+    setDesired(changed);
     if (isDraft) setDraft(key, changed);
-    else offered.value = { key, draft: changed, release };
+    else proposedVersion.value = { key, draft: changed, release };
   };
   const takeTheirs = () => {
     setDraft(key, undefined);
@@ -129,61 +141,62 @@ function Open({ of, live, start: latest, isDraft, release, onPublished, onOutdat
     onPublished();
   };
   const undo = live && {
-    text: say("undo"),
-    // Of what somebody else has published since it is told.
-    act: () => offer(of, { ...draftOf(live), base: md5(newest.current.content) }),
+    text: t("undo"),
+    // The base is the content just published, so that the review reports a later publish as a conflict.
+    act: () => reviewVersion(configKey, { ...draftOf(live), base: md5(newest.current.content) }),
   };
-  /** Gives what is left of a draft. */
+  /** Publishes, and returns the part of the draft that remains unpublished. */
   const publish = async (now: Config | undefined, sent: Draft): Promise<Draft | undefined> => {
-    // Of what somebody else has changed meanwhile, only another content is refused.
-    const latestWanted = wantedOver(now, sent);
-    if (release !== undefined && (await gray(of))?.md5 !== release) throw new Error(say("writtenSince"));
-    if (whom !== undefined && live !== undefined) {
-      // Nothing else refuses a release over what nobody has seen.
-      if (now?.md5 !== live.md5) throw new Trouble(409, 0, say("changedMeanwhile"));
-      if ((await gray(of)) !== undefined) throw new Error(say("hasGray"));
-      await beginGray(of, latestWanted, whom);
-      // A release has a content alone: the rest waits until it is given to all.
-      return restOf({ ...sent, content: live.content }, live);
+    // Concurrent metadata changes are merged. Only a content change is a conflict.
+    const rebased = rebaseWithKey(now, sent);
+    if (release !== undefined && (await getGrayRelease(configKey))?.md5 !== release) throw new Error(t("writtenSince"));
+    if (grayTargets !== undefined && live !== undefined) {
+      // Starting a gray release has no server-side precondition, so check for a conflict here.
+      if (now?.md5 !== live.md5) throw new ApiError(409, 0, t("changedMeanwhile"));
+      if ((await getGrayRelease(configKey)) !== undefined) throw new Error(t("hasGray"));
+      await publishGrayRelease(configKey, rebased, grayTargets);
+      // A gray release holds only content. Metadata edits stay in the draft until it is promoted.
+      return unpublishedPart({ ...sent, content: live.content }, live);
     }
-    await write([{ key: of, live, wanted: latestWanted }]);
+    await write([{ key: configKey, live, wanted: rebased }]);
     if (release === undefined) return undefined;
-    await endGray(of);
-    return now && restOf(drafts.peek()[key], { ...now, ...latestWanted });
+    await stopGrayRelease(configKey);
+    return now && unpublishedPart(drafts.peek()[key], { ...now, ...rebased });
   };
   const act = async () => {
     setBusy(true);
     setError("");
     try {
-      await heard();
-      const now = await read(of);
+      await waitForEditor();
+      const now = await getConfig(configKey);
       const sent = newest.current;
       const rest = await publish(now, sent);
-      // What was typed since stays.
+      // Keep the draft if the user edited it during the request.
       if (newest.current === sent && (isDraft || release !== undefined)) setDraft(key, rest);
       onClose();
       onPublished();
-      // A release for some is ended where it is shown.
-      const [count, back] = whom === undefined ? [told.data?.total ?? 0, undo] : [whom.length, undefined];
-      follow(of, count, whom, back).catch(() => undefined);
-    } catch (why) {
-      if (isConflict(why)) onOutdated();
-      else setError(textOf(why));
+      // A gray release has no Undo button. It is stopped from its banner.
+      const [count, back] =
+        grayTargets === undefined ? [listenersQuery.data?.total ?? 0, undo] : [grayTargets.length, undefined];
+      trackDelivery(configKey, count, grayTargets, back).catch(() => undefined);
+    } catch (cause) {
+      if (isConflict(cause)) onOutdated();
+      else setError(errorMessage(cause));
       setBusy(false);
     }
   };
   return (
     <>
-      {isOther && <Conflict live={live} />}
-      {mistake !== undefined && <p class="warning">{say("mistake", { n: mistake.line, why: mistake.text })}</p>}
-      <Differences before={live} after={wanted} />
-      <Compared
-        names={[say("live"), say("yours")]}
+      {hasConflict && <Conflict live={live} />}
+      {problem !== undefined && <p class="warning">{t("mistake", { n: problem.line, why: problem.text })}</p>}
+      <MetadataDiff before={live} after={desired} />
+      <DiffView
+        names={[t("live"), t("yours")]}
         before={live?.content ?? ""}
         after={start.content}
         now={() => newest.current.content}
-        format={wanted.type}
-        label={say("editorLabel", { name: of.id })}
+        format={desired.type}
+        label={t("editorLabel", { name: configKey.id })}
         onChange={change}
       />
       {error !== "" && (
@@ -193,67 +206,80 @@ function Open({ of, live, start: latest, isDraft, release, onPublished, onOutdat
       )}
       <footer ref={footer}>
         <div class="soft">
-          {release !== undefined && <p>{say("extendTells")}</p>}
-          {told.data !== undefined &&
+          {release !== undefined && <p>{t("extendDetail")}</p>}
+          {listenersQuery.data !== undefined &&
             release === undefined &&
-            (whom === undefined ? <WillTell of={told.data} /> : <p>{say("willTell", { n: whom.length })}</p>)}
-          {live !== undefined && release === undefined && told.data !== undefined && told.data.total > 0 && (
-            <Whom listeners={told.data.items} chosen={whom} onChange={setWhom} />
-          )}
+            (grayTargets === undefined ? (
+              <AffectedClients listeners={listenersQuery.data} />
+            ) : (
+              <p>{t("clientsToNotify", { n: grayTargets.length })}</p>
+            ))}
+          {live !== undefined &&
+            release === undefined &&
+            listenersQuery.data !== undefined &&
+            listenersQuery.data.total > 0 && (
+              <GrayTargets listeners={listenersQuery.data.items} chosen={grayTargets} onChange={setGrayTargets} />
+            )}
         </div>
-        {isOther && isDraft && (
+        {hasConflict && isDraft && (
           <button type="button" class="button" onClick={() => setDiscarding(true)}>
-            {say("takeTheirs")}
+            {t("takeTheirs")}
           </button>
         )}
         <button type="button" class="button" onClick={onClose}>
-          {say("cancel")}
+          {t("cancel")}
         </button>
-        <button type="button" class="button main" disabled={isBusy || whom?.length === 0} onClick={act}>
-          {say("publish")}
+        <button type="button" class="button main" disabled={isBusy || grayTargets?.length === 0} onClick={act}>
+          {t("publish")}
         </button>
       </footer>
-      {isDiscarding && <Discard onDone={takeTheirs} onClose={() => setDiscarding(false)} />}
+      {isDiscarding && <DiscardDialog onDone={takeTheirs} onClose={() => setDiscarding(false)} />}
     </>
   );
 }
 
-export function Review({ of, onPublished }: { of: Key; onPublished: () => void }): JSX.Element | null {
-  const key = draftKey(of.namespace, of.group, of.id);
-  const isDraft = offered.value?.key !== key;
-  const release = isDraft ? undefined : offered.value?.release;
-  const wanted = isDraft ? drafts.value[key] : offered.value?.draft;
-  const answer = useAnswer(async (stop) => ({ live: await read(of, stop) }), []);
-  const close = () => refine({ do: "" });
-  // However it is left: an old version must not come in the place of a draft.
+export function Review({
+  configKey,
+  onPublished,
+}: {
+  configKey: ConfigKey;
+  onPublished: () => void;
+}): JSX.Element | null {
+  const key = draftKey(configKey.namespace, configKey.group, configKey.id);
+  const isDraft = proposedVersion.value?.key !== key;
+  const release = isDraft ? undefined : proposedVersion.value?.release;
+  const desired = isDraft ? drafts.value[key] : proposedVersion.value?.draft;
+  const query = useQuery(async (stop) => ({ live: await getConfig(configKey, stop) }), []);
+  const close = () => updateQuery({ do: "" });
+  // Clear the proposed version however the dialog closes, or the next review would show it instead of the draft.
   useEffect(
     () => () => {
-      if (offered.peek()?.key === key) offered.value = undefined;
+      if (proposedVersion.peek()?.key === key) proposedVersion.value = undefined;
     },
     [key],
   );
-  const isNothing = wanted === undefined;
+  const isNothing = desired === undefined;
   useEffect(() => {
-    if (isNothing) refine({ do: "" });
+    if (isNothing) updateQuery({ do: "" });
   }, [isNothing]);
-  if (wanted === undefined) return null;
+  if (desired === undefined) return null;
   return (
-    <Dialog title={say("whatChanges")} isWide onClose={close}>
-      <Shown of={answer}>
+    <Dialog title={t("whatChanges")} isWide onClose={close}>
+      <LoadState query={query}>
         {({ live }) => (
-          <Open
+          <ReviewForm
             key={live?.md5 ?? ""}
-            of={of}
+            configKey={configKey}
             live={live}
-            start={wantedOver(live, wanted)}
+            start={rebaseWithKey(live, desired)}
             isDraft={isDraft}
             release={release}
             onPublished={onPublished}
-            onOutdated={answer.again}
+            onOutdated={query.refetch}
             onClose={close}
           />
         )}
-      </Shown>
+      </LoadState>
     </Dialog>
   );
 }

@@ -1,67 +1,67 @@
-// What was there after each change of a configuration. A record keeps what was replaced, so that what a change made
-// is in the record after it, or live. Lists of changes begin with the newest.
+// Reconstructs a config's versions from its history. An update's record stores the replaced version, so the version
+// that it wrote is in the next record or is live. History lists are ordered newest first.
 
-import type { Config, Key, Wanted } from "../../api/configs.ts";
-import { gray } from "../../api/gray.ts";
-import { type Change, record } from "../../api/history.ts";
+import type { Config, ConfigKey, ConfigVersion } from "../../api/configs.ts";
+import { getGrayRelease } from "../../api/gray.ts";
+import { type Change, getHistoryRecord } from "../../api/history.ts";
 
-/** With what was there before the first change that is kept. */
+/** Appends an entry for the version before the oldest retained change, if the create record has expired. */
 export function withEarliest(all: Change[], hasMore: boolean): Change[] {
   const oldest = all.findLast((it) => !it.isGray);
   if (hasMore || oldest === undefined || oldest.operation === "made") return all;
   return [...all, { ...oldest, number: 0, operation: "earlier" }];
 }
 
-/** What everybody was given from a change on, until the next. */
+/** Returns the version that was live between the change at `index` and the next change that is not a gray release. */
 export async function liveAfter(
-  of: Key,
+  configKey: ConfigKey,
   all: Change[],
-  at: number,
+  index: number,
   live: Config | undefined,
   signal: AbortSignal,
-): Promise<Wanted | undefined> {
-  const next = all.slice(0, at).findLast((it) => !it.isGray);
+): Promise<ConfigVersion | undefined> {
+  const next = all.slice(0, index).findLast((it) => !it.isGray);
   if (next === undefined) return live;
-  return next.operation === "made" ? undefined : record(of, next.number, signal);
+  return next.operation === "made" ? undefined : getHistoryRecord(configKey, next.number, signal);
 }
 
 export interface Version {
-  before: Wanted | undefined;
-  /** `undefined` where it was deleted. */
-  after: Wanted | undefined;
+  before: ConfigVersion | undefined;
+  /** `undefined` if the change deleted the config. */
+  after: ConfigVersion | undefined;
 }
 
-/** Of a gray release: beside it stands what all others were given. */
-async function releaseAt(...[of, all, at, live, signal]: Parameters<typeof versionAt>): Promise<Version> {
-  const change = all[at];
-  const next = all.slice(0, at).findLast((it) => it.isGray);
-  const [others, kept, newer] = await Promise.all([
-    liveAfter(of, all, at, live, signal),
-    change && record(of, change.number, signal),
-    next === undefined ? gray(of, signal) : record(of, next.number, signal),
+/** Returns the versions around a gray release change. The live version precedes its start and follows its end. */
+async function grayVersionAt(...[configKey, all, index, live, signal]: Parameters<typeof versionAt>): Promise<Version> {
+  const change = all[index];
+  const next = all.slice(0, index).findLast((it) => it.isGray);
+  const [others, recorded, newer] = await Promise.all([
+    liveAfter(configKey, all, index, live, signal),
+    change && getHistoryRecord(configKey, change.number, signal),
+    next === undefined ? getGrayRelease(configKey, signal) : getHistoryRecord(configKey, next.number, signal),
   ]);
-  if (kept === undefined) return { before: undefined, after: others };
-  // It has a content alone: the rest was the same for all.
-  const { content, encryptedDataKey } = newer ?? kept;
-  const before = { ...(others ?? kept), content: kept.content, encryptedDataKey: kept.encryptedDataKey };
+  if (recorded === undefined) return { before: undefined, after: others };
+  // A gray release holds only content, so take the metadata from the live version.
+  const { content, encryptedDataKey } = newer ?? recorded;
+  const before = { ...(others ?? recorded), content: recorded.content, encryptedDataKey: recorded.encryptedDataKey };
   if (change?.operation === "made") return { before: others, after: before };
   if (change?.operation === "deleted") return { before, after: others };
   return { before, after: { ...before, content, encryptedDataKey } };
 }
 
 export async function versionAt(
-  of: Key,
+  configKey: ConfigKey,
   all: Change[],
-  at: number,
+  index: number,
   live: Config | undefined,
   signal: AbortSignal,
 ): Promise<Version> {
-  const change = all[at];
+  const change = all[index];
   if (change === undefined) return { before: undefined, after: undefined };
-  if (change.isGray) return releaseAt(of, all, at, live, signal);
-  const kept = change.operation === "earlier" ? undefined : record(of, change.number, signal);
-  if (change.operation === "made") return { before: undefined, after: await kept };
-  if (change.operation === "deleted") return { before: await kept, after: undefined };
-  const [before, after] = await Promise.all([kept, liveAfter(of, all, at, live, signal)]);
+  if (change.isGray) return grayVersionAt(configKey, all, index, live, signal);
+  const recorded = change.operation === "earlier" ? undefined : getHistoryRecord(configKey, change.number, signal);
+  if (change.operation === "made") return { before: undefined, after: await recorded };
+  if (change.operation === "deleted") return { before: await recorded, after: undefined };
+  const [before, after] = await Promise.all([recorded, liveAfter(configKey, all, index, live, signal)]);
   return { before, after };
 }

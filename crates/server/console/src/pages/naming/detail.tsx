@@ -1,39 +1,39 @@
-// One service: its instances, what clients are told of them, and who subscribed.
+// The service detail page, with instances and subscribers tabs.
 
 import type { JSX } from "preact";
 
-import { instancesOf, type ServiceKey, subscribersOf } from "../../api/services.ts";
-import { useAnswer, useEvery, useNews } from "../../hooks/query.ts";
-import { Told } from "../../components/field.tsx";
+import { listInstances, type ServiceKey, listSubscribers } from "../../api/services.ts";
+import { useQuery, usePolling, useServerEvents } from "../../hooks/query.ts";
+import { EmptyState } from "../../components/field.tsx";
 import { Heading } from "../../components/heading.tsx";
-import { Shown } from "../../components/load_state.tsx";
-import { asked } from "../../router.ts";
-import { say } from "../../i18n.ts";
+import { LoadState } from "../../components/load_state.tsx";
+import { queryParam } from "../../router.ts";
+import { t } from "../../i18n.ts";
 import { Instances } from "./instances.tsx";
-import { useRights } from "../access/permissions.tsx";
+import { usePermissions } from "../access/permissions.tsx";
 
-const EVERY_MS = 5000;
+const POLL_INTERVAL_MS = 5000;
 
-function Subscribers({ of }: { of: ServiceKey }): JSX.Element {
-  const answer = useAnswer((signal) => subscribersOf(of, signal), []);
-  useEvery(EVERY_MS, answer);
+function Subscribers({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
+  const query = useQuery((signal) => listSubscribers(serviceKey, signal), []);
+  usePolling(POLL_INTERVAL_MS, query);
   return (
-    <Shown of={answer}>
+    <LoadState query={query}>
       {({ total, silentNodes, items }) =>
         items.length === 0 && silentNodes === 0 ? (
-          <Told text={say("noSubscribers")} />
+          <EmptyState text={t("noSubscribers")} />
         ) : (
           <div class="sheet">
-            {silentNodes > 0 && <p class="warning">{say("silentNodes", { n: silentNodes })}</p>}
+            {silentNodes > 0 && <p class="warning">{t("silentNodes", { n: silentNodes })}</p>}
             <p class="soft">
-              {total === 0 ? say("noSubscribers") : say("count", { n: total })}
-              {total > items.length && ` · ${say("firstOnes", { n: items.length })}`}
+              {total === 0 ? t("noSubscribers") : t("count", { n: total })}
+              {total > items.length && ` · ${t("firstOnes", { n: items.length })}`}
             </p>
             <table hidden={total === 0}>
               <thead>
                 <tr>
                   {(["address", "clientProgram", "application"] as const).map((it) => (
-                    <th key={it}>{say(it)}</th>
+                    <th key={it}>{t(it)}</th>
                   ))}
                 </tr>
               </thead>
@@ -50,41 +50,44 @@ function Subscribers({ of }: { of: ServiceKey }): JSX.Element {
           </div>
         )
       }
-    </Shown>
+    </LoadState>
   );
 }
 
 const TABS = ["instances", "subscribers"] as const;
 
-export function ServicePage({ of }: { of: ServiceKey }): JSX.Element {
-  const tab = TABS.find((it) => it === asked("tab")) ?? "instances";
-  const address = asked("address");
-  const instances = useAnswer((signal) => instancesOf(of, address, signal), [address]);
-  const rights = useRights(of);
-  const mayWrite = rights.data?.key?.includes("w") !== false;
-  useNews(instances.again, ({ services, again }) => {
-    const isThis = (it: ServiceKey) => it.name === of.name && it.group === of.group && it.namespace === of.namespace;
+export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
+  const tab = TABS.find((it) => it === queryParam("tab")) ?? "instances";
+  const address = queryParam("address");
+  const instances = useQuery((signal) => listInstances(serviceKey, address, signal), [address]);
+  const permissions = usePermissions(serviceKey);
+  const mayWrite = permissions.data?.key?.includes("w") !== false;
+  useServerEvents(instances.refetch, ({ services, again }) => {
+    const isThis = (it: ServiceKey) =>
+      it.name === serviceKey.name && it.group === serviceKey.group && it.namespace === serviceKey.namespace;
     return again.includes("services") || services.some(isThis);
   });
   return (
     <section class="one">
       <Heading
         list="services"
-        title={of.name}
+        title={serviceKey.name}
         about={
           <>
-            <span>{of.group}</span>
-            {instances.data !== undefined && address === "" && <span>{say("instancesOf", { n: instances.data.total })}</span>}
+            <span>{serviceKey.group}</span>
+            {instances.data !== undefined && address === "" && (
+              <span>{t("instancesOf", { n: instances.data.total })}</span>
+            )}
           </>
         }
         tabs={TABS}
         tab={tab}
       />
-      {!mayWrite && <p class="warning">{say("mayOnlyRead")}</p>}
+      {!mayWrite && <p class="warning">{t("mayOnlyRead")}</p>}
       {tab === "instances" ? (
-        <Instances of={of} answer={instances} mayWrite={mayWrite} />
+        <Instances serviceKey={serviceKey} query={instances} mayWrite={mayWrite} />
       ) : (
-        <Subscribers of={of} />
+        <Subscribers serviceKey={serviceKey} />
       )}
     </section>
   );

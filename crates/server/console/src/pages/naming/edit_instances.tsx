@@ -1,81 +1,89 @@
-// What an operator says of instances: their weight, and metadata.
+// Dialog that overrides the weight and metadata of instances.
 
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
-import type { Instance, Said } from "../../api/services.ts";
-import { Asked } from "../../components/dialog.tsx";
+import type { Instance, InstanceOverride } from "../../api/services.ts";
+import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
-import { pairsIn } from "../../key_values.ts";
-import { say } from "../../i18n.ts";
+import { parseKeyValues } from "../../key_values.ts";
+import { t } from "../../i18n.ts";
 
-const HIGHEST_WEIGHT = 10_000;
+const MAX_WEIGHT = 10_000;
 
-const written = (metadata: Record<string, string>): string =>
+const formatMetadata = (metadata: Record<string, string>): string =>
   Object.entries(metadata)
     .map(([name, value]) => `${name}=${value}`)
     .join("\n");
 
-/** What all of them say. */
-function shared([first, ...others]: Instance[]): Record<string, string> {
+/** Returns the metadata entries that all the instances share. */
+function commonMetadata([first, ...others]: Instance[]): Record<string, string> {
   const isShared = ([name, value]: [string, string]) => others.every((it) => it.metadata[name] === value);
   return Object.fromEntries(Object.entries(first?.metadata ?? {}).filter(isShared));
 }
 
-/** What is to be said anew; `null` for what is gone. */
-function changed(before: Record<string, string>, after: Record<string, string>): Record<string, string | null> {
-  const gone = Object.keys(before).filter((name) => !(name in after));
-  const said = Object.entries(after).filter(([name, value]) => before[name] !== value);
-  return { ...Object.fromEntries(gone.map((name) => [name, null])), ...Object.fromEntries(said) };
+/** Returns the changed entries, with `null` for removed keys. */
+function metadataPatch(before: Record<string, string>, after: Record<string, string>): Record<string, string | null> {
+  const removed = Object.keys(before).filter((name) => !(name in after));
+  const fields = Object.entries(after).filter(([name, value]) => before[name] !== value);
+  return { ...Object.fromEntries(removed.map((name) => [name, null])), ...Object.fromEntries(fields) };
 }
 
 interface EditProps {
-  of: Instance[];
+  instances: Instance[];
   title: string;
-  onSave: (said: Said) => Promise<void>;
+  onSave: (fields: InstanceOverride) => Promise<void>;
   onClose: () => void;
 }
 
-export function Edit({ of, title, onSave, onClose }: EditProps): JSX.Element {
-  const weights = new Set(of.map((it) => it.weight));
-  const [weight, setWeight] = useState(weights.size === 1 ? String(of[0]?.weight) : "");
-  const [before] = useState(() => shared(of));
-  const [text, setText] = useState(() => written(before));
+export function EditInstancesDialog({ instances, title, onSave, onClose }: EditProps): JSX.Element {
+  const weights = new Set(instances.map((it) => it.weight));
+  const [weight, setWeight] = useState(weights.size === 1 ? String(instances[0]?.weight) : "");
+  const [before] = useState(() => commonMetadata(instances));
+  const [text, setText] = useState(() => formatMetadata(before));
   const id = useId();
-  const metadata = pairsIn(text);
-  // Several that differ stay as they are unless something is said.
-  const isWeight = weight.trim() === "" ? weights.size > 1 : Number(weight) >= 0 && Number(weight) <= HIGHEST_WEIGHT;
-  const isRead = typeof metadata !== "number";
+  const metadata = parseKeyValues(text);
+  // If the weights differ, an empty field leaves them unchanged.
+  const isWeightValid = weight.trim() === "" ? weights.size > 1 : Number(weight) >= 0 && Number(weight) <= MAX_WEIGHT;
+  const isMetadataValid = typeof metadata !== "number";
   const save = async () => {
-    if (!isRead) return;
-    const said = changed(before, metadata);
+    if (!isMetadataValid) return;
+    const fields = metadataPatch(before, metadata);
     await onSave({
       weight: weight.trim() === "" ? undefined : Number(weight),
-      metadata: Object.keys(said).length === 0 ? undefined : said,
+      metadata: Object.keys(fields).length === 0 ? undefined : fields,
     });
   };
   return (
-    <Asked title={title} action={say("save")} isReady={isRead && isWeight} onDone={save} onClose={onClose}>
+    <FormDialog
+      title={title}
+      action={t("save")}
+      isReady={isMetadataValid && isWeightValid}
+      onDone={save}
+      onClose={onClose}
+    >
       <Field
-        label={say("weight")}
+        label={t("weight")}
         value={weight}
         onInput={setWeight}
-        error={isWeight ? undefined : say("badWeight")}
-        hint={weights.size > 1 ? say("differentWeights") : undefined}
+        error={isWeightValid ? undefined : t("badWeight")}
+        hint={weights.size > 1 ? t("differentWeights") : undefined}
         isFirst
       />
       <div class="field">
-        <label for={id}>{say("metadata")}</label>
+        <label for={id}>{t("metadata")}</label>
         <textarea
           id={id}
           rows={6}
           spellcheck={false}
           value={text}
-          aria-invalid={!isRead}
+          aria-invalid={!isMetadataValid}
           onInput={(event) => setText(event.currentTarget.value)}
         />
-        <small class={isRead ? "" : "error"}>{isRead ? say("metadataHint") : say("badMetadata", { n: metadata })}</small>
+        <small class={isMetadataValid ? "" : "error"}>
+          {isMetadataValid ? t("metadataHint") : t("badMetadata", { n: metadata })}
+        </small>
       </div>
-    </Asked>
+    </FormDialog>
   );
 }

@@ -1,38 +1,44 @@
-// The instances of a service, and what an operator says of one or several of them.
+// A service's instance table, with actions for one or several instances.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Instance, instancesOf, type Said, type ServiceKey, setInstances } from "../../api/services.ts";
-import type { Found } from "../../api/configs.ts";
-import { type Answer, useTurns } from "../../hooks/query.ts";
-import { Asked } from "../../components/dialog.tsx";
-import { Told } from "../../components/field.tsx";
+import {
+  type Instance,
+  listInstances,
+  type InstanceOverride,
+  type ServiceKey,
+  updateInstances,
+} from "../../api/services.ts";
+import type { Page } from "../../api/configs.ts";
+import { type Query, useSerialActions } from "../../hooks/query.ts";
+import { FormDialog } from "../../components/dialog.tsx";
+import { EmptyState } from "../../components/field.tsx";
 import { Filters } from "../../components/filters.tsx";
-import { Pick } from "../../components/virtual_table.tsx";
-import { Shown, tell } from "../../components/load_state.tsx";
-import { say } from "../../i18n.ts";
-import { Edit } from "./edit_instances.tsx";
+import { RowCheckbox } from "../../components/virtual_table.tsx";
+import { LoadState } from "../../components/load_state.tsx";
+import { showToast } from "../../components/toast.tsx";
+import { t } from "../../i18n.ts";
+import { EditInstancesDialog } from "./edit_instances.tsx";
 
 const addressOf = ({ ip, port }: Instance): string => (ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`);
 const idOf = (it: Instance): string => `${it.cluster} ${addressOf(it)}`;
 
-/** Whether clients are given it. */
-const isGiven = ({ isEnabled, isHealthy, weight }: Instance): boolean => isEnabled && isHealthy && weight > 0;
+const receivesTraffic = ({ isEnabled, isHealthy, weight }: Instance): boolean => isEnabled && isHealthy && weight > 0;
 
-/** Whether clients would be given nothing that is healthy without them, as things are at this moment. */
-async function areLast(of: ServiceKey, instances: Instance[]): Promise<boolean> {
-  const { total, items } = await instancesOf(of, "");
+/** Returns whether these instances include all that currently receive traffic, based on a fresh read. */
+async function areLastHealthy(serviceKey: ServiceKey, instances: Instance[]): Promise<boolean> {
+  const { total, items } = await listInstances(serviceKey, "");
   const taken = new Set(instances.map(idOf));
-  const given = items.filter(isGiven);
-  // The unhealthy come first: where there are more than are told, some of them are well.
-  return total === items.length && given.length > 0 && given.every((it) => taken.has(idOf(it)));
+  const serving = items.filter(receivesTraffic);
+  // Unhealthy instances are listed first, so a truncated list may omit healthy ones.
+  return total === items.length && serving.length > 0 && serving.every((it) => taken.has(idOf(it)));
 }
 
-function Metadata({ of }: { of: Record<string, string> }): JSX.Element {
+function Metadata({ metadata }: { metadata: Record<string, string> }): JSX.Element {
   return (
     <>
-      {Object.entries(of).map(([name, value]) => (
+      {Object.entries(metadata).map(([name, value]) => (
         <span key={name} class="tag">
           {name}={value}
         </span>
@@ -42,29 +48,29 @@ function Metadata({ of }: { of: Record<string, string> }): JSX.Element {
 }
 
 interface ListProps {
-  of: ServiceKey;
+  serviceKey: ServiceKey;
   all: Instance[];
-  answer: Answer<Found<Instance>>;
+  query: Query<Page<Instance>>;
   mayWrite: boolean;
 }
 
-function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
+function List({ serviceKey, all, query, mayWrite }: ListProps): JSX.Element {
   const [edited, setEdited] = useState<Instance[]>([]);
-  const [questioned, question] = useState<{ instances: Instance[]; said: Said } | undefined>(undefined);
+  const [pending, setPending] = useState<{ instances: Instance[]; said: InstanceOverride } | undefined>(undefined);
   const [picked, setPicked] = useState<ReadonlySet<string>>(new Set());
-  const { isBusy, act } = useTurns(answer);
+  const { isBusy, act } = useSerialActions(query);
   const chosen = all.filter((it) => picked.has(idOf(it)));
-  const set = async (instances: Instance[], said: Said) => {
-    await setInstances(of, instances, said);
-    answer.again();
-    tell(say("saved"));
+  const set = async (instances: Instance[], override: InstanceOverride) => {
+    await updateInstances(serviceKey, instances, override);
+    query.refetch();
+    showToast(t("saved"));
   };
-  /** Asks before clients are left with nothing. */
-  const setSafely = async (instances: Instance[], said: Said) => {
-    const isTaken = said.isEnabled === false || said.weight === 0;
-    if (!isTaken || !(await areLast(of, instances))) return set(instances, said);
-    question({ instances, said });
-    answer.again();
+  /** Applies the override, but asks for confirmation if no instance would receive traffic afterward. */
+  const setSafely = async (instances: Instance[], override: InstanceOverride) => {
+    const isTaken = override.isEnabled === false || override.weight === 0;
+    if (!isTaken || !(await areLastHealthy(serviceKey, instances))) return set(instances, override);
+    setPending({ instances, said: override });
+    query.refetch();
   };
   const enable = (event: MouseEvent, instances: Instance[], isEnabled: boolean) =>
     act(event, () => setSafely(instances, { isEnabled }));
@@ -78,21 +84,21 @@ function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
     <tr key={idOf(it)} class={it.isEnabled ? "" : "off"}>
       {mayWrite && (
         <td class="pick">
-          <Pick name={addressOf(it)} isPicked={picked.has(idOf(it))} onToggle={() => toggle(idOf(it))} />
+          <RowCheckbox name={addressOf(it)} isPicked={picked.has(idOf(it))} onToggle={() => toggle(idOf(it))} />
         </td>
       )}
       <td class="mono">{addressOf(it)}</td>
       <td>
-        <span class={it.isHealthy ? "dot good" : "dot bad"}>{say(it.isHealthy ? "healthy" : "unhealthy")}</span>
-        {!it.isEnabled && <span class="mark late">{say("disabled")}</span>}
+        <span class={it.isHealthy ? "dot good" : "dot bad"}>{t(it.isHealthy ? "healthy" : "unhealthy")}</span>
+        {!it.isEnabled && <span class="mark late">{t("disabled")}</span>}
       </td>
-      <td data-label={say("weight")}>{it.weight}</td>
-      <td data-label={say("inCluster")}>{it.cluster}</td>
-      <td data-label={say("kind")} class="soft">
-        {say(it.isEphemeral ? "ephemeral" : "persistent")}
+      <td data-label={t("weight")}>{it.weight}</td>
+      <td data-label={t("inCluster")}>{it.cluster}</td>
+      <td data-label={t("kind")} class="soft">
+        {t(it.isEphemeral ? "ephemeral" : "persistent")}
       </td>
       <td class="grows">
-        <Metadata of={it.metadata} />
+        <Metadata metadata={it.metadata} />
       </td>
       {mayWrite && (
         <td class="acts">
@@ -102,10 +108,10 @@ function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
             aria-disabled={isBusy}
             onClick={(event) => enable(event, [it], !it.isEnabled)}
           >
-            {say(it.isEnabled ? "disable" : "enable")}
+            {t(it.isEnabled ? "disable" : "enable")}
           </button>
           <button type="button" class="quiet" onClick={() => setEdited([it])}>
-            {say("edit")}
+            {t("edit")}
           </button>
         </td>
       )}
@@ -115,7 +121,7 @@ function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
     <>
       {chosen.length > 0 && (
         <div class="picked">
-          <b role="status">{say("picked", { n: chosen.length })}</b>
+          <b role="status">{t("picked", { n: chosen.length })}</b>
           {([true, false] as const).map((isEnabled) => (
             <button
               key={String(isEnabled)}
@@ -124,11 +130,11 @@ function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
               aria-disabled={isBusy}
               onClick={(event) => enable(event, chosen, isEnabled)}
             >
-              {say(isEnabled ? "enable" : "disable")}
+              {t(isEnabled ? "enable" : "disable")}
             </button>
           ))}
           <button type="button" class="button" onClick={() => setEdited(chosen)}>
-            {say("edit")}
+            {t("edit")}
           </button>
         </div>
       )}
@@ -137,54 +143,62 @@ function List({ of, all, answer, mayWrite }: ListProps): JSX.Element {
           <tr>
             {mayWrite && (
               <th class="pick">
-                <Pick name={say("pickAll")} isPicked={hasAll} onToggle={() => setPicked(new Set(hasAll ? [] : all.map(idOf)))} />
+                <RowCheckbox
+                  name={t("pickAll")}
+                  isPicked={hasAll}
+                  onToggle={() => setPicked(new Set(hasAll ? [] : all.map(idOf)))}
+                />
               </th>
             )}
             {(["address", "state", "weight", "inCluster", "kind", "metadata"] as const).map((it) => (
-              <th key={it}>{say(it)}</th>
+              <th key={it}>{t(it)}</th>
             ))}
-            {mayWrite && <th>{say("actions")}</th>}
+            {mayWrite && <th>{t("actions")}</th>}
           </tr>
         </thead>
         <tbody>{all.map(row)}</tbody>
       </table>
       {edited.length > 0 && (
-        <Edit
-          of={edited}
+        <EditInstancesDialog
+          instances={edited}
           title={edited.map(addressOf).join(", ")}
-          onSave={(said) => setSafely(edited, said)}
+          onSave={(override) => setSafely(edited, override)}
           onClose={() => setEdited([])}
         />
       )}
-      {questioned !== undefined && (
-        <Asked
-          title={say(questioned.said.isEnabled === false ? "disable" : "edit")}
-          action={say(questioned.said.isEnabled === false ? "disable" : "save")}
+      {pending !== undefined && (
+        <FormDialog
+          title={t(pending.said.isEnabled === false ? "disable" : "edit")}
+          action={t(pending.said.isEnabled === false ? "disable" : "save")}
           isDangerous
-          onDone={() => set(questioned.instances, questioned.said)}
-          onClose={() => question(undefined)}
+          onDone={() => set(pending.instances, pending.said)}
+          onClose={() => setPending(undefined)}
         >
-          <p>{say("lastHealthy", { name: questioned.instances.filter(isGiven).map(addressOf).join(", ") })}</p>
-        </Asked>
+          <p>{t("lastHealthy", { name: pending.instances.filter(receivesTraffic).map(addressOf).join(", ") })}</p>
+        </FormDialog>
       )}
     </>
   );
 }
 
-export function Instances({ of, answer, mayWrite }: Omit<ListProps, "all">): JSX.Element {
+export function Instances({ serviceKey, query, mayWrite }: Omit<ListProps, "all">): JSX.Element {
   return (
-    <Shown of={answer}>
+    <LoadState query={query}>
       {({ total, items }) => (
         <div class="sheet">
           {total > items.length && (
             <p class="warning">
-              {say("count", { n: total })} · {say("firstOnes", { n: items.length })}
+              {t("count", { n: total })} · {t("firstOnes", { n: items.length })}
             </p>
           )}
-          <Filters fields={[{ name: "address", label: say("address") }]} />
-          {items.length === 0 ? <Told text={say("noInstances")} /> : <List of={of} all={items} answer={answer} mayWrite={mayWrite} />}
+          <Filters fields={[{ name: "address", label: t("address") }]} />
+          {items.length === 0 ? (
+            <EmptyState text={t("noInstances")} />
+          ) : (
+            <List serviceKey={serviceKey} all={items} query={query} mayWrite={mayWrite} />
+          )}
         </div>
       )}
-    </Shown>
+    </LoadState>
   );
 }

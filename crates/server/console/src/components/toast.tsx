@@ -1,0 +1,61 @@
+// Toasts that report the result of an action.
+
+import { signal } from "@preact/signals";
+import type { JSX } from "preact";
+
+import { errorMessage } from "../api/client.ts";
+import { t } from "../i18n.ts";
+import { Icon } from "./icon.tsx";
+
+interface Toast {
+  text: string;
+  isBad: boolean;
+  action?: { text: string; act: () => void } | undefined;
+}
+
+const toast = signal<Toast | undefined>(undefined);
+let timer = 0;
+
+/** Shows a toast for 12 seconds. Returns a function that reports whether this toast is still shown. */
+export function showToast(text: string, action?: Toast["action"]): () => boolean {
+  const current: Toast = { text, isBad: false, action };
+  toast.value = current;
+  clearTimeout(timer);
+  timer = window.setTimeout(() => (toast.value = undefined), 12_000);
+  return () => toast.peek() === current;
+}
+
+/** Shows an error toast until the user closes it. */
+export function showError(error: unknown): void {
+  clearTimeout(timer);
+  toast.value = { text: errorMessage(error), isBad: true };
+}
+
+export function Toasts(): JSX.Element {
+  const shown = toast.value;
+  const close = () => (toast.value = undefined);
+  return (
+    <div class="notices" role="status" aria-live="polite">
+      {shown !== undefined && (
+        <div class={shown.isBad ? "notice bad" : "notice"}>
+          <span>{shown.text}</span>
+          {shown.action !== undefined && (
+            <button
+              type="button"
+              class="quiet"
+              onClick={() => {
+                close();
+                shown.action?.act();
+              }}
+            >
+              {shown.action.text}
+            </button>
+          )}
+          <button type="button" class="quiet square" aria-label={t("close")} onClick={close}>
+            <Icon name="close" />
+          </button>
+        </div>
+      )}
+    </div>
+  );
+}

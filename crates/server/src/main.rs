@@ -49,8 +49,6 @@ use crate::run::NodeEnd;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    // The CLI leaves this check to the server. `serve` applies its `param_check` setting later.
-    parameters::set_ascii_names_only(false);
     match cli::invocation() {
         Invocation::Health(check) => check.run(),
         Invocation::Session(task) => task.run(),

@@ -3,7 +3,6 @@
 
 use std::fmt;
 
-use crate::parameters;
 use crate::text::pairs::encoded;
 
 /// The default group.
@@ -48,15 +47,6 @@ impl Name {
             [namespace, group, name] if name.contains('/') => Ok(Self::new(namespace, group, name)),
             _ => Self::read(text, namespace),
         }
-    }
-
-    /// Checks that this is a valid name for a configuration.
-    ///
-    /// # Errors
-    /// Names the invalid part and the characters that it allows.
-    pub(in crate::administer) fn check(&self) -> Result<(), String> {
-        let Self { namespace, group, name } = self;
-        parameters::named(namespace, name, group).map(drop).map_err(|why| format!("{self}: {why}"))
     }
 
     /// Returns the query parameters for a Quorate route. `name` is the parameter for the last part.
@@ -115,9 +105,6 @@ mod tests {
         }
         let service = Name::read_service("dev/G/a/b", "").unwrap();
         assert_eq!((&*service.group, &*service.name), ("G", "a/b"));
-        assert_eq!(Name::new("dev", "G", "app.yaml").check(), Ok(()));
-        let why = Name::new("dev", "G", "a b.yaml").check().unwrap_err();
-        assert!(why.starts_with("dev/G/a b.yaml: ") && why.contains("letters, digits"), "{why}");
         let name = Name::new("public", "a&b", "测");
         assert_eq!(name.query("dataId"), "namespace=public&group=a%26b&dataId=%E6%B5%8B");
     }

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 
 const installed = createRequire(new URL("../../crates/server/console/package.json", import.meta.url));
 
-/** Starts an HTTP server with a replaceable handler. */
+/** Starts an HTTP server on loopback. Returns its URL and a function that stops it. */
 async function listen(answer) {
   const server = createServer((request, response) => answer(request, response)).listen(0, "127.0.0.1");
   await once(server, "listening");

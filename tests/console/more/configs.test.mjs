@@ -11,7 +11,7 @@ let world;
 before(async () => (world = await begin()));
 after(() => world?.end());
 
-test("publishing does not silently revert a concurrent metadata change or deletion", async () => {
+test("publish and delete do not silently override a concurrent change", async () => {
   const address = "/console/config?group=DEFAULT_GROUP&id=both.txt";
   await world.server.publish("both.txt", "old", { type: "text", desc: "old" });
   const { page, close } = await world.enter(address);

@@ -1,6 +1,6 @@
-//! Old versions of configurations: listed, shown. They are put back by `changes`.
+//! Lists and reads configuration history. The `changes` module performs rollbacks.
 //!
-//! What records keep is read from disk: [`read`] and [`made`] block.
+//! History payloads are stored on disk, so [`read`] and [`made`] block.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::waited::IsWaited;
 use crate::access::{Allowed, Caller, Read};
 use crate::failure::Failure;
 
-/// Records of one configuration, newest first.
+/// Returns one page of a configuration's history, newest first.
 pub(crate) fn list(
     node: &Node,
     key: &Allowed<Read, GroupKey>,
@@ -27,32 +27,33 @@ pub(crate) fn list(
     Page::of(all, number, size)
 }
 
-/// What is wanted of one step through the history of all configurations, removed ones among them.
+/// Selects one page of the history of all configurations, including deleted ones.
 #[derive(Debug, Clone)]
 pub(crate) struct HistoryFilter {
     pub(crate) within: Option<NamespaceId>,
     pub(crate) group: TextMatcher,
     pub(crate) data_id: TextMatcher,
-    /// Only the last removals of configurations that are not there.
+    /// Only the latest deletion of each configuration that no longer exists.
     pub(crate) is_removed: bool,
     /// Only the entries that this revision wrote.
     pub(crate) revision: Option<u64>,
-    /// Where the last step ended.
+    /// The cursor that the previous page returned.
     pub(crate) before: Option<u64>,
     pub(crate) most: usize,
 }
 
-/// A record, and the whole of it if it can be read.
+/// A history index entry and its full record, or `None` if the record is unreadable.
 pub(crate) type WholeRecord = (Arc<Stub>, Option<Arc<History>>);
 
-/// One step, newest first, and where the next one begins. It ends early when much was looked at or read.
+/// Returns one page, newest first, and the next cursor. The page ends early at the scan limits.
 pub(crate) fn step(
     node: &Node,
     caller: &Caller,
     wanted: &HistoryFilter,
     is_waited: &IsWaited,
 ) -> (Vec<WholeRecord>, Option<u64>) {
-    /// Records that are looked at, and bytes that are read: each keeps a content.
+    /// Maximum entries scanned and bytes read per page. Each record holds a configuration's
+    /// content.
     const MOST: (usize, usize) = (50_000, 32 << 20);
     let HistoryFilter { within, group, data_id, is_removed, revision, before, most } = wanted;
     let state = node.store().freeze();
@@ -81,7 +82,7 @@ pub(crate) fn step(
     (shown, None)
 }
 
-/// Whether a record tells of the removal of a configuration that nobody has published since.
+/// Returns true if the entry is the deletion of a configuration that has not been published since.
 fn is_last_removal(state: &State, stub: &Stub) -> bool {
     stub.operation == Operation::Delete
         && stub.gray_name.is_none()
@@ -90,39 +91,39 @@ fn is_last_removal(state: &State, stub: &Stub) -> bool {
             == Some(stub.id)
 }
 
-/// One record, if the caller may read what it is of.
+/// Returns the entry with this ID, if the caller may read its configuration.
 pub(crate) fn record(node: &Node, caller: &Caller, id: u64) -> Option<Arc<Stub>> {
     let record = node.store().freeze().history(id).cloned();
     record.filter(|record| caller.sees(&record.key))
 }
 
-/// The whole of a record.
+/// Reads the full record from disk.
 ///
 /// # Errors
-/// [`Failure::History`].
+/// Returns [`Failure::History`] if the record cannot be read.
 pub(crate) fn read(stub: &Stub) -> Result<Arc<History>, Failure> {
     stub.read().map_err(|error| {
-        tracing::error!(%error, "history not shown");
+        tracing::error!(%error, "cannot read history record");
         Failure::History
     })
 }
 
-/// The newest record of the formal content that keeps what was there before.
+/// Returns the newest entry that holds an earlier version, ignoring gray releases.
 pub(crate) fn previous(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<Arc<Stub>> {
     let state = node.store().freeze();
     let was = |stub: &&Arc<Stub>| stub.operation != Operation::Insert && stub.gray_name.is_none();
     state.history_of(key).find(was).cloned()
 }
 
-/// What an update made of the content that a record keeps: what the next newer record of the same
-/// release kept, else what is there now.
+/// Returns the version that replaced the one in `record`: the payload of the next entry for the
+/// same release, or else the current content.
 ///
 /// # Errors
-/// [`Failure::History`].
+/// Returns [`Failure::History`] if a record cannot be read.
 pub(crate) fn made(node: &Node, record: &Stub) -> Result<Option<Kept>, Failure> {
     let state = node.store().freeze();
     let same = |other: &&Arc<Stub>| other.id > record.id && other.gray_name == record.gray_name;
-    // The oldest of those that are newer.
+    // Find the oldest of the newer entries.
     match state.history_of(&record.key).rev().find(same) {
         Some(newer) => Ok(Some(read(newer)?.kept.clone())),
         None => Ok(live(&state, record)),

@@ -1,4 +1,4 @@
-//! What was written of all configurations.
+//! Lists the history of all configurations.
 
 use quorate_core::command::Cause;
 use quorate_core::kind::history::{Kept, Operation};
@@ -11,7 +11,7 @@ use crate::app::App;
 use crate::operations::history::{self, HistoryFilter, WholeRecord};
 use crate::operations::search::TextMatcher;
 
-/// Records of an answer: unless told otherwise, and at most.
+/// The default and the maximum number of entries per response.
 const RECORDS: (usize, usize) = (50, 200);
 
 pub(super) async fn answer(
@@ -46,7 +46,7 @@ pub(super) async fn answer(
     Ok(page)
 }
 
-/// What cannot be read of a damaged record is null.
+/// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.
 fn shown((stub, whole): &WholeRecord) -> Value {
     let operation = match stub.operation {
         Operation::Insert => "create",

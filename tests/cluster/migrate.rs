@@ -35,14 +35,17 @@ pub(crate) struct Move {
 
 impl Move {
     pub(crate) async fn new() -> Self {
-        Self::with_quorate_options(&Options::default()).await
+        Self::with_context_path("/nacos").await
     }
 
-    async fn with_quorate_options(options: &Options) -> Self {
+    async fn with_context_path(context: &str) -> Self {
         let old = Cluster::start(1).await;
-        let mut new = old.beside(options);
+        let mut new = old.beside(&Options::default().with("--context-path", context));
         new.start_all();
-        new.ready().await;
+        let readiness = format!("{}/v1/console/health/readiness", context.trim_end_matches('/'));
+        let is_ready =
+            async || new.client(0).get_path(&readiness).await.ok().filter(|it| it.status == 200);
+        wait_until("readiness", READY, is_ready).await;
         let from = format!("http://{}", old.client(0).address());
         Self { old, new, from }
     }
@@ -224,7 +227,10 @@ async fn copy_is_repeatable_and_overwrites_only_with_replace() {
     assert!(instances.contains("\"weight\":2.0") && instances.contains("\"clusterName\":\"c\""));
     assert_eq!(migration.counts("copy FROM").await, again);
 
-    // API v1 yields the same data.
+    // API v1 yields the same data. An empty ephemeral service is not copied as a persistent one.
+    let idle = "/nacos/v1/ns/instance?serviceName=idle&ip=127.0.0.1&port=2";
+    call(migration.old.client(0), "POST", idle).await;
+    call(migration.old.client(0), "DELETE", idle).await;
     migration.from = older(migration.old.client(0)).await;
     assert_eq!(migration.counts("copy FROM").await, again);
 
@@ -385,8 +391,7 @@ async fn follow_syncs_metadata_betas_and_persistent_instances() {
 #[tokio::test]
 async fn migration_works_with_other_context_paths() {
     for context in ["/", "/registry"] {
-        let options = Options::default().with("--context-path", context);
-        let mut migration = Move::with_quorate_options(&options).await;
+        let mut migration = Move::with_context_path(context).await;
         fill(migration.old.client(0)).await;
         call(
             migration.old.client(0),

@@ -398,3 +398,23 @@ async fn failed_or_partial_responses_are_not_deletions() {
     assert!(!log.contains("deleted in"), "{log}");
     assert_both(&migration, &config("a&beta=true"), "beta-content", true).await;
 }
+
+#[tokio::test]
+async fn copy_takes_ciphertext_and_ignores_rows_of_other_namespaces() {
+    let (migration, faults) = with_faults().await;
+    publish(migration.old.client(0), "cipher-a&encryptedDataKey=k", "1").await;
+    // An encryption plugin returns the plaintext, with the MD5 of the stored ciphertext.
+    let decrypted =
+        r#"{"content":"plain","encryptedDataKey":"k","md5":"c4ca4238a0b923820dcc509a6f75849b"}"#;
+    let list = r#"{"totalCount":2,"pagesAvailable":1,"pageItems":[
+        {"tenant":"","group":"G","dataId":"cipher-a","content":"1"},
+        {"tenant":"other","group":"G","dataId":"phantom","content":"1"}]}"#;
+    faults.lock().responses = vec![
+        ("show=all&dataId=cipher-a", 200, decrypted, 9),
+        ("config_tags=&tenant=&", 200, list, 9),
+    ];
+    for step in ["copy", "verify"] {
+        migration.types(&format!("{step} FROM {}", LOGIN.join(" "))).await.done();
+    }
+    assert_contents(&migration, "cipher-a", [Some("1"); 2]).await;
+}

@@ -171,12 +171,16 @@ impl MigrateTask {
     }
 
     async fn migrate_tables(&self, admin: &Remote, paths: &[PathBuf]) -> Result<Printout> {
-        let source =
+        let mut source =
             Inventory::from_tables(tables::all(paths).map_err(Error::msg)?, &self.selection);
         let quorate = Nacos::open_quorate(admin.again()).await?;
         let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
         // A dump on its own is a one-time import. It is part of a migration only if one has been started.
         let saves_baseline = baseline.exists();
+        if saves_baseline || matches!(self.step, MigrationStep::Verify) {
+            // A namespace without a name may never have been created, and `follow` would create it in Nacos.
+            source.namespaces.retain(|_, namespace| !namespace.name.is_empty());
+        }
         let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => {

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream};
 use hyper::Method;
 use serde_json::Value;
 
-use super::configs::row_namespace;
+use super::configs::{PAGE_ROWS, row_namespace};
 use super::{ApiError, NAMESPACES, Nacos};
 use crate::administer::data::PUBLIC;
 use crate::text::pairs::encoded;
@@ -52,11 +52,15 @@ impl Nacos {
             let ids = me["namespaces"].as_object().into_iter().flat_map(|all| all.keys());
             return Ok(ids.cloned().collect());
         }
-        let path = self.route(
-            "/v3/admin/cs/config/list?search=blur&dataId=&groupName=&namespaceId=*&",
-            "/v1/cs/configs?search=blur&dataId=&group=&tenant=*&",
-        );
-        let rows = self.pages(&path, super::configs::PAGE_ROWS).await?;
+        // A fuzzy search treats `*` in the namespace as a wildcard. Some servers allow it only in API v1.
+        let v1 = "/v1/cs/configs?search=blur&dataId=&group=&tenant=*&";
+        let v3 = "/v3/admin/cs/config/list?search=blur&dataId=&groupName=&namespaceId=*&";
+        let rows = match self.pages(&self.route(v3, v1), PAGE_ROWS).await {
+            Err(error) if self.is_v3 && error.is_invalid_request() => {
+                self.pages(&self.route(v1, v1), PAGE_ROWS).await?
+            }
+            rows => rows?,
+        };
         Ok(rows.iter().filter_map(row_namespace).map(str::to_owned).collect())
     }
 

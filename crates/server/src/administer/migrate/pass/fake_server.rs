@@ -139,7 +139,7 @@ impl Cluster {
                 json!({"code": 200, "data": data})
             }
             "/cs/configs" if get("show") == "all" => json!(self.items.get(config).map(|content| {
-                json!({"content": content, "type": "text", "modifyTime": self.clock})
+                json!({"content": content, "md5": self.md5(config), "type": "text", "modifyTime": self.clock})
             })),
             "/cs/configs" => self.page("pageItems", |key, content| {
                 let Key::Config(name) = key else { return None };

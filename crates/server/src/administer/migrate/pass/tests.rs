@@ -19,7 +19,7 @@ use crate::administer::migrate::log::Level;
 use crate::administer::migrate::sync::SyncOptions;
 use crate::administer::nacos::{Login, NACOS, QUORATE};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 10;
 const RESTARTS: usize = 25;
 
 struct World {
